@@ -60,7 +60,7 @@ const LAYOUT: Layout = {
       "upkeep",
       "check repair",
     ],
-    search: ["shared", "text vectors", "index", "query", "plans", "aggregate"],
+    search: ["shared", "text vectors", "index", "caches", "query", "plans", "aggregate"],
     commands: [
       "shared",
       "access admin bloom cluster collections connection dump feed json keys pubsub scripts search streams strings transactions",

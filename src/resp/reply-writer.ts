@@ -310,6 +310,12 @@ export class ReplyWriter {
     this.length += encoded.length;
   }
 
+  /** As raw(), with one byte per character. */
+  rawLatin1(encoded: string): void {
+    this.ensure(encoded.length);
+    this.length += this.buffer.write(encoded, this.length, "latin1");
+  }
+
   simple(text: string): void {
     this.#line(PLUS, text);
   }

@@ -7,6 +7,7 @@ import { SearchArguments } from "../../src/search/plans/search-arguments.ts";
 import { SearchPlan } from "../../src/search/plans/search-plan.ts";
 import { QueryMemory } from "../../src/search/query/query-memory.ts";
 import { type FoundRow, selectRows } from "../../src/search/query/selection.ts";
+import { atOnce } from "../../src/store/jobs/job.ts";
 import type { Store } from "../../src/store/store.ts";
 import { hashWords } from "../model/search-model.ts";
 import { type PlainDocument, schemaOf } from "../model/search-queries.ts";
@@ -79,6 +80,27 @@ export async function searchRows(
   }
   memory.release();
   return { total: step.value, rows };
+}
+
+/** As searchRows(), within the open unit. */
+export function searchInUnit(
+  store: Store,
+  words: readonly string[],
+): { total: number; rows: FoundRow[] } {
+  const { selection } = new SearchPlan(new SearchArguments(words), DEFINITION);
+  const memory = new QueryMemory(store.account);
+  const rows: FoundRow[] = [];
+  const steps = selectRows(
+    { index: indexesOf(store).all[0]!, memory, store, hiddenSlots: [] },
+    selection,
+    (row) => rows.push(row),
+  );
+  try {
+    return { total: atOnce(steps), rows };
+  } finally {
+    steps.return(0);
+    memory.release();
+  }
 }
 
 /** As searchRows(). Returns the total and all keys. */

@@ -12,12 +12,15 @@ import type { JobStep, Steps } from "../../store/jobs/job.ts";
 
 /** A turn also ends after so many steps, whatever the clock says. */
 const TURN_STEPS = 1024;
+const WAIT_MS = 10;
 const WORK_KIND = "query";
 export const TIMED_OUT = new CommandError("Timeout limit was reached");
 export const ABANDONED = new Refusal("ERR the client has gone");
 
 export interface QueryWork<T> {
   readonly timeoutMs: number;
+  /** Called within a unit. The first step waits until it is true. */
+  isReady?(): boolean;
   steps(memory: QueryMemory): Steps<T>;
   /** Called in each later unit, before its steps. Throws if the query cannot continue. */
   check?(): void;
@@ -45,10 +48,13 @@ class QueryRun<T> {
   readonly memory: QueryMemory;
   readonly #steps: Steps<T>;
   readonly #endMs: number;
+  readonly #work: QueryWork<T>;
+  hasBegun = false;
   #due: IteratorResult<JobStep, T> = { value: undefined };
 
   constructor(context: CommandContext, work: QueryWork<T>) {
     this.#context = context;
+    this.#work = work;
     this.memory = new QueryMemory(
       context.store.account,
       isNested(context) ? undefined : context.client.work,
@@ -66,6 +72,8 @@ class QueryRun<T> {
   advance(): boolean {
     const { clock } = this.#context.server;
     if (clock.monotonicMs() > this.#endMs) throw TIMED_OUT;
+    this.hasBegun ||= this.#work.isReady?.() ?? true;
+    if (!this.hasBegun) return false;
     for (let count = 0; this.#due.done !== true; count++) {
       if (count === TURN_STEPS || (count > 0 && clock.scheduler.shouldYield())) return false;
       if (this.memory.isShort || !attempt(this.#due.value)) return false;
@@ -81,13 +89,14 @@ class QueryRun<T> {
 }
 
 async function finishInTurns<T>(
-  { store, client }: CommandContext,
+  { store, client, server }: CommandContext,
   run: QueryRun<T>,
   work: QueryWork<T>,
 ): Promise<T> {
   try {
     for (let isDone = false; !isDone; ) {
       if (run.memory.isShort && !client.isClosed) await run.memory.grow();
+      if (!run.hasBegun) await new Promise<void>((resolve) => server.clock.after(WAIT_MS, resolve));
       await store.nextTurn();
       if (client.isClosed) throw ABANDONED;
       await store.runUnit(() => {

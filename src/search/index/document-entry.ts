@@ -19,9 +19,10 @@ import { encodeNumber, numberOfText, TermKind, termOf } from "./terms.ts";
 
 /** A document is indexed within one turn and one unit. */
 const INDEXED_BYTES_MAX = 2 << 20;
-const TERMS_MAX = 65_536;
+export const TERMS_MAX = 65_536;
 /** So many terms fit with any maxmemory, and in every version. */
 export const SURE_TERMS_MAX = 16_384;
+const LISTED_FIELD_OFFSET = 3;
 const SORT_BYTES_MAX = 64;
 /** The sort value of a field without a value. All others begin with "=". */
 export const NO_SORT_VALUE = "";
@@ -116,6 +117,24 @@ export function decodeTerms(encoded: string): TermList {
   return terms;
 }
 
+/** Splits an encoded list into the terms of some fields, and those of the others. It also counts all. */
+export function splitTerms(
+  encoded: string,
+  isChosen: (field: number) => boolean,
+): { chosen: string; others: string; count: number } {
+  let count = 0;
+  let chosen = "";
+  let others = "";
+  for (let start = 0, end = 0; start < encoded.length; start = end) {
+    const field = encoded.charCodeAt(start + LISTED_FIELD_OFFSET);
+    for (; end < encoded.length && encoded.charCodeAt(end + LISTED_FIELD_OFFSET) === field; count++)
+      end += 2 + encoded.charCodeAt(end);
+    if (isChosen(field)) chosen += encoded.slice(start, end);
+    else others += encoded.slice(start, end);
+  }
+  return { chosen, others, count };
+}
+
 /** Returns the offset of the last `count` terms in an encoded list; 0 if it has no others. */
 export function startOfLastTerms(encoded: string, count: number): number {
   const starts: number[] = [];
@@ -149,7 +168,23 @@ export function readIndexed(reader: DocumentReader, fields: readonly IndexField[
   return fields.map(({ identifier }) => reader.read(identifier, admit));
 }
 
-export function digestOf(texts: readonly string[][]): string {
+/** Returns true if the field's values take long to index. */
+export function isHeavy({ type }: IndexField): boolean {
+  return type === "TEXT" || type === "VECTOR";
+}
+
+/** With heavy and light fields it has two parts, so that a write can tell which of them have changed. */
+export function digestOf(texts: readonly string[][], fields: readonly IndexField[]): string {
+  const heavy = texts.filter((_, at) => isHeavy(fields[at]!));
+  if (heavy.length === 0 || heavy.length === texts.length) return hashOf(texts);
+  return `${hashOf(heavy)}.${hashOf(texts.filter((_, at) => !isHeavy(fields[at]!)))}`;
+}
+
+export function haveSameHeavyValues(digest: string, other: string): boolean {
+  return digest.includes(".") && other.startsWith(digest.slice(0, digest.indexOf(".") + 1));
+}
+
+function hashOf(texts: readonly string[][]): string {
   let all = "";
   for (const ofField of texts) {
     for (const text of ofField) all += `${text.length}:${text}`;
@@ -226,11 +261,13 @@ export class DocumentEntry {
   readonly sortValues: string[] = [];
   length = 0;
 
-  /** Takes the result of readIndexed(). For ifFitting(). */
-  constructor(definition: IndexDefinition, texts: readonly string[][]) {
+  /** Takes the result of readIndexed(). For ifFitting(). With `kept`, it leaves out the heavy fields, whose sort values are there. */
+  constructor(definition: IndexDefinition, texts: readonly string[][], kept?: DocumentHead) {
     this.#definition = definition;
     for (const [number, ofField] of texts.entries())
-      this.#addField(definition.fields[number]!, ofField);
+      if (kept !== undefined && isHeavy(definition.fields[number]!))
+        this.sortValues.push(kept.sortValues[number]!);
+      else this.#addField(definition.fields[number]!, ofField);
   }
 
   #addField(field: IndexField, texts: readonly string[]): void {

@@ -1,7 +1,9 @@
 /** Reads the hash or the JSON document at a key of database 0, within the open unit. It changes nothing, and removes no expired key. */
+
 import { latin1Of } from "../../base/bytes/bytes.ts";
 import { earliestFieldExpiry, RecordType } from "../../base/record/record.ts";
 import { RecordView } from "../../lsm/keys/order-key.ts";
+import type { ReplyWriter } from "../../resp/reply-writer.ts";
 import { atOnce } from "../../store/jobs/job.ts";
 import type { Records } from "../../store/records/records.ts";
 import type { Collections } from "../../store/types/collections/collections.ts";
@@ -22,8 +24,9 @@ const WORK_PER_BYTE = 32;
 const WORK_PER_MICRO = 128;
 /** More work at once is a filter that loads a long string, and counts in full. */
 const VISIT_WORK_MAX = 256 * 1024;
+const SHORT_BYTES_MAX = 96;
 
-export interface DocumentHost {
+interface DocumentHost {
   database: number;
   readonly expiryMs: number;
   readonly collections: Collections;
@@ -60,6 +63,8 @@ export class DocumentReader {
   readonly #records: Records;
   readonly #store: DocumentHost;
   readonly #found = new RecordView();
+  readonly #keyBytes = Buffer.alloc(SHORT_BYTES_MAX);
+  readonly #nameBytes = Buffer.alloc(SHORT_BYTES_MAX);
   /** Undefined if the open document is JSON. */
   #hash: Hash | undefined = undefined;
   /** These four describe the key of the last find(). */
@@ -78,7 +83,7 @@ export class DocumentReader {
     const found = this.#found;
     noteWork(Work.LOOKUP);
     this.#store.database = 0;
-    this.#records.select(Buffer.from(key, "latin1"), 0, key.length);
+    this.#records.select(bytesOf(key, this.#keyBytes), 0, key.length);
     this.slot = this.#records.slot;
     if (!this.#records.find(found)) return false;
     this.expiry = found.expiry;
@@ -103,7 +108,7 @@ export class DocumentReader {
   read(identifier: string, admit: AdmitBytes): string[] {
     const hash = this.#hash;
     if (hash === undefined) return this.#readPath(identifier, admit);
-    const exists = hash.select(Buffer.from(identifier, "latin1"), 0, identifier.length);
+    const exists = hash.select(bytesOf(identifier, this.#nameBytes), 0, identifier.length);
     return exists ? [shownValue(hash, admit)] : [];
   }
 
@@ -116,6 +121,18 @@ export class DocumentReader {
       admit(hash.to - hash.from);
       return [latin1Of(hash.bytes, hash.from, hash.to), shownValue(hash, admit)];
     });
+  }
+
+  /** Writes all fields with their values as bulk strings, and returns their number. REQUIRES: the document is a hash without parts. */
+  writeFields(writer: ReplyWriter): number {
+    const hash = this.#hash!;
+    for (let index = 0; index < hash.count; index++) {
+      hash.show(index);
+      writer.bulk(hash.bytes, hash.from, hash.to);
+      hash.readValue();
+      writer.bulk(hash.valueBytes, hash.valueFrom, hash.valueTo);
+    }
+    return hash.count;
   }
 
   #readPath(source: string, admit: AdmitBytes): string[] {
@@ -137,6 +154,13 @@ export class DocumentReader {
     }
     return texts;
   }
+}
+
+/** A new buffer would cost as much as the lookup (`bench search`). */
+function bytesOf(text: string, room: Buffer): Buffer {
+  if (text.length > room.length) return Buffer.from(text, "latin1");
+  for (let at = 0; at < text.length; at++) room[at] = text.charCodeAt(at);
+  return room;
 }
 
 function shownValue(hash: Hash, admit: AdmitBytes): string {

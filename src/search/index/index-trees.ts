@@ -25,11 +25,20 @@ import { ItemTree } from "../../store/types/streams/item-tree.ts";
 import { TreeKey } from "../../store/types/streams/keys.ts";
 import type { StreamPages } from "../../store/types/streams/stream-pages.ts";
 import { noteWork, Work } from "../shared/long-turns.ts";
-import { isInRange, isOfText, shortened, type TermRange } from "./terms.ts";
+import {
+  isInRange,
+  isOfText,
+  NUMBER_BYTES,
+  numberAt,
+  numberRange,
+  shortened,
+  TermKind,
+  type TermRange,
+} from "./terms.ts";
 
 const KEY_BYTES_MAX = 512;
 const PIECE_BYTES = 500;
-const ZONE_SHIFT = 13;
+export const ZONE_SHIFT = 13;
 const ZONE_BYTES = 2;
 const BUCKET_MASK = 0xffff;
 const BOUND_BYTES = 4;
@@ -38,6 +47,7 @@ const FREQUENCY_OFFSET = 2;
 /** These two are tuning, not format. A text changes a leaf for each word, and each change copies it (`bench search`). */
 const RUN_BYTES_MAX = 64 * POSTING_BYTES;
 const POSTING_LEAF_BYTES = 512;
+const WALKED_ITEMS = 128;
 const LENGTHS_OF_ITEM = 64;
 const LENGTH_BYTES = 4;
 export const FAILURE_PIECE = 0x8000;
@@ -60,6 +70,12 @@ class IndexKey extends TreeKey {
     this.view.setUint16(4, piece);
     this.length = 6;
     return this;
+  }
+
+  /** Below all runs of a kind of terms. */
+  ofKind(zone: number, kind: TermKind): this {
+    this.view.setUint16(0, zone);
+    return this.ofText(kind, ZONE_BYTES);
   }
 
   ofRun(zone: number, term: string, bound: number): this {
@@ -112,7 +128,7 @@ export interface PostingBatch extends DocumentBatch {
 }
 
 export interface DocumentSink {
-  add(document: number): void;
+  add(document: number, frequency: number): void;
 }
 
 class IndexTree {
@@ -203,17 +219,6 @@ export class LengthTree extends IndexTree {
     return this.#find(document) ? this.items.page.view.getFloat32(this.#offsetOf(document)) : 0;
   }
 
-  /** Reads the lengths of ascending documents. */
-  read(documents: Uint32Array, lengths: Float32Array): void {
-    let exists = false;
-    for (let at = 0, end = 0; at < documents.length; at++) {
-      const document = documents[at]!;
-      if (document >= end) exists = this.#find(document);
-      end = (document | (LENGTHS_OF_ITEM - 1)) + 1;
-      lengths[at] = exists ? this.items.page.view.getFloat32(this.#offsetOf(document)) : 0;
-    }
-  }
-
   put(document: number, length: number): void {
     const { items } = this;
     if (this.get(document) === Math.fround(length)) return;
@@ -235,8 +240,11 @@ export class LengthTree extends IndexTree {
 }
 
 export class PostingTree extends IndexTree {
-  constructor(pages: StreamPages) {
+  readonly #onChange: (term: string, document: number) => void;
+
+  constructor(pages: StreamPages, onChange: (term: string, document: number) => void) {
     super(pages, POSTING_LEAF_BYTES);
+    this.#onChange = onChange;
   }
 
   /** Returns 0 if the document does not have the term. */
@@ -281,6 +289,7 @@ export class PostingTree extends IndexTree {
 
   put(term: string, document: number, frequency = 1): void {
     const { items } = this;
+    this.#onChange(term, document);
     if (!this.#findRun(term, document)) {
       const page = this.#addRun(POSTING_BYTES);
       writePosting(page, page.valueAt(items.index), document, frequency);
@@ -319,6 +328,7 @@ export class PostingTree extends IndexTree {
   }
 
   remove(term: string, document: number): void {
+    this.#onChange(term, document);
     const at = this.#find(term, document);
     if (at >= 0) this.#cut(at, POSTING_BYTES);
   }
@@ -349,9 +359,30 @@ export class PostingTree extends IndexTree {
     itemCount: number,
     into?: DocumentSink,
   ): PostingBatch {
+    const documents: number[] = [];
+    const frequencies: number[] = [];
+    const add = (document: number, frequency: number): void => {
+      documents.push(document);
+      frequencies.push(frequency);
+    };
+    let next = this.scanZone(range, from ?? 0, itemCount, into ?? { add });
+    const zone = key.view.getUint16(0);
+    if (next === undefined && isOfText(range.first) && zone < this.#lastZone)
+      next = key.ofRun(zone + 1, range.first, 0).bytes.toString("latin1", 0, key.length);
+    return { documents, frequencies, next };
+  }
+
+  /** As scan(), within one zone. `from` is its number, or an earlier result. Returns undefined at the end of the zone. */
+  scanZone(
+    range: TermRange,
+    from: number | string,
+    itemCount: number,
+    into: DocumentSink,
+  ): string | undefined {
     const { items } = this;
-    const batch: PostingBatch = { documents: [], frequencies: [], next: undefined };
-    let has = items.seek(from === undefined ? key.ofRun(0, range.first, 0) : key.ofText(from));
+    let has = items.seek(
+      typeof from === "number" ? key.ofRun(from, range.first, 0) : key.ofText(from),
+    );
     const zone = key.view.getUint16(0);
     lastKey.ofRun(zone, range.last, DOCUMENTS_MAX);
     // Between two keys of one length, each key of that length is in the range, and its term need not be read.
@@ -361,23 +392,64 @@ export class PostingTree extends IndexTree {
       const { page } = items;
       const end = page.lowerBound(lastKey, items.index);
       for (let { index } = items; index < end; index++) {
-        if (page.keyBytes(index) === sureBytes || isInRange(range, termAt(page, index))) {
-          if (into === undefined) addPostings(batch, page, index);
-          else addDocuments(into, page, index);
-        }
+        if (page.keyBytes(index) === sureBytes || isInRange(range, termAt(page, index)))
+          addDocuments(into, page, index);
         // Not the key of the next run: a split puts some of its documents before that.
-        if (--left === 0) return { ...batch, next: `${keyText(page, index)}\0` };
+        if (--left === 0) return `${keyText(page, index)}\0`;
       }
       if (end < page.count) break;
       items.index = end - 1;
     }
-    if (has && isOfText(range.first) && zone < this.#lastZone)
-      batch.next = key.ofRun(zone + 1, range.first, 0).bytes.toString("latin1", 0, key.length);
-    return batch;
+    return undefined;
+  }
+
+  /** Visits the words and stems of a zone, some more than once. Takes and returns where it continues, as scanZone() does. */
+  visitWords(
+    zone: number,
+    from: string | undefined,
+    itemCount: number,
+    visit: (term: string) => void,
+  ): string | undefined {
+    const { items } = this;
+    let has = items.seek(from === undefined ? key.ofKind(zone, TermKind.STEM) : key.ofText(from));
+    for (let left = itemCount; has; ) {
+      const { page, index } = items;
+      const term = termAt(page, index);
+      if (page.view.getUint16(page.keyAt(index)) !== zone || term[0]! > TermKind.WORD) break;
+      if (isOfText(term)) visit(term);
+      if (--left === 0) return `${keyText(page, index)}\0`;
+      has = isOfText(term) ? items.next() : items.seek(key.ofKind(zone, TermKind.WORD));
+    }
+    return undefined;
+  }
+
+  /**
+   * Visits some postings of a field's numbers in their order, a few maybe twice. Returns where it continues; undefined at the end, or if
+   * `visit` has returned false.
+   */
+  walkNumbers(
+    field: number,
+    isDescending: boolean,
+    from: string | undefined,
+    visit: (document: number, value: number) => boolean,
+  ): string | undefined {
+    const { items } = this;
+    const { first, last } = numberRange(TermKind.NUMBER, field, -Infinity, Infinity);
+    (isDescending ? lastKey : key).ofRun(0, first, 0);
+    (isDescending ? key : lastKey).ofRun(0, last, DOCUMENTS_MAX);
+    items.find(from === undefined ? key : key.ofText(from));
+    if (!isDescending) items.index--;
+    for (let left = WALKED_ITEMS; isDescending ? items.previous() : items.next(); ) {
+      const { page, index } = items;
+      if (page.compare(lastKey, index) > 0 === isDescending || !visitNumbers(page, index, visit))
+        break;
+      if (--left === 0) return keyText(page, index) + (isDescending ? "" : "\0");
+    }
+    return undefined;
   }
 
   get #lastZone(): number {
-    this.items.last();
+    if (!this.items.last()) return 0;
     const { page, index } = this.items;
     return page.view.getUint16(page.keyAt(index));
   }
@@ -402,18 +474,19 @@ function addDocuments(into: DocumentSink, page: ItemPage, index: number): void {
   const start = page.valueAt(index);
   const base = view.getInt32(start - BOUND_BYTES) & ~BUCKET_MASK;
   for (let at = start, end = page.valueEnd(index); at < end; at += POSTING_BYTES)
-    into.add(base | view.getUint16(at));
+    into.add(base | view.getUint16(at), view.getUint8(at + FREQUENCY_OFFSET));
 }
 
-function addPostings(
-  { documents, frequencies }: PostingBatch,
+function visitNumbers(
   page: ItemPage,
   index: number,
-): void {
+  visit: (document: number, value: number) => boolean,
+): boolean {
+  const { view } = page;
   const start = page.valueAt(index);
-  const base = page.view.getUint32(start - BOUND_BYTES) & ~BUCKET_MASK;
-  for (let at = start, end = page.valueEnd(index); at < end; at += POSTING_BYTES) {
-    documents.push(base | page.view.getUint16(at));
-    frequencies.push(page.bytes[at + FREQUENCY_OFFSET]!);
-  }
+  const base = view.getInt32(start - BOUND_BYTES) & ~BUCKET_MASK;
+  const value = numberAt(view, start - BOUND_BYTES - NUMBER_BYTES);
+  for (let at = start, end = page.valueEnd(index); at < end; at += POSTING_BYTES)
+    if (!visit(base | view.getUint16(at), value)) return false;
+  return true;
 }

@@ -22,7 +22,7 @@ import { IndexRoot } from "../../store/types/streams/index-root.ts";
 import { StreamPages } from "../../store/types/streams/stream-pages.ts";
 import type { CacheHost } from "../shared/cache-host.ts";
 import { VectorField } from "../vectors/vector-field.ts";
-import type { IndexDefinition } from "./catalog.ts";
+import type { IndexDefinition, IndexField } from "./catalog.ts";
 import {
   DocumentEntry,
   type DocumentHead,
@@ -31,16 +31,21 @@ import {
   digestOf,
   encodeHead,
   encodeTerms,
+  haveSameHeavyValues,
+  ifFitting,
+  isHeavy,
   orMisfit,
   readIndexed,
   SURE_TERMS_MAX,
+  splitTerms,
   startOfLastTerms,
+  TERMS_MAX,
   type TermList,
+  valuesOf,
 } from "./document-entry.ts";
 import type { DocumentReader } from "./document-reader.ts";
 import {
   DOCUMENTS_MAX,
-  type DocumentSink,
   FAILURE_PIECE,
   LengthTree,
   NameTree,
@@ -68,11 +73,11 @@ const FEW_TERMS_MAX = 1024;
 export const SWEEP_SHARE = 1 / 16;
 /** Each term may change a page of its own. A document whose pages might not fit a unit is left out, so that its write succeeds. */
 const UNIT_BYTES_PER_TERM = 1024;
-/** A unit that has written this share of its limit takes no document beyond SURE_TERMS_MAX: its other writes need the room. */
+/** A unit that has written this share of its limit leaves documents beyond SURE_TERMS_MAX to the sweep: its other writes need the room. */
 const LONG_DOCUMENTS_SHARE = 1 / 8;
 const FAILURE_TEXT_BYTES_MAX = 1024;
 const BEYOND_UNIT = new CommandError(
-  "The document has too many different terms for this write: write it by itself, split it, or raise maxmemory",
+  "The document has too many different terms for one write: split it, or raise maxmemory",
 );
 const FULL = new Refusal(
   `ERR an index has at most ${DOCUMENTS_MAX} documents in one replica set: delete some`,
@@ -88,6 +93,12 @@ export interface IndexParts {
   readonly reader: DocumentReader;
   readonly moves: SlotMoves;
   readonly limits: { readonly unitBytesMax: number };
+}
+
+/** The caches of an index. They are told of each write, also of one that is taken back later. */
+export interface IndexWatcher {
+  noteDocument(document: number): void;
+  notePosting(term: string, document: number): void;
 }
 
 /** A document that was left out. */
@@ -112,6 +123,7 @@ function inOrder(terms: TermList): TermList {
 export class SearchIndex {
   readonly definition: IndexDefinition;
   readonly reader: DocumentReader;
+  readonly cacheHost: CacheHost;
   readonly root = new IndexRoot();
   readonly names: NameTree;
   readonly postings: PostingTree;
@@ -119,7 +131,8 @@ export class SearchIndex {
   /** By field. */
   readonly vectors = new Map<number, VectorField>();
   /** Each query that is under way collects the documents that change. */
-  readonly followers = new Set<DocumentSink>();
+  readonly followers = new Set<{ add(document: number): void }>();
+  watcher: IndexWatcher | undefined = undefined;
   readonly #records: Records;
   readonly #moves: SlotMoves;
   readonly #limits: IndexParts["limits"];
@@ -137,6 +150,7 @@ export class SearchIndex {
   ) {
     this.definition = definition;
     this.reader = reader;
+    this.cacheHost = cacheHost;
     this.#records = records;
     this.#moves = moves;
     this.#limits = limits;
@@ -145,7 +159,9 @@ export class SearchIndex {
     this.names = new NameTree(this.#pages);
     this.#heads = new TextTree(this.#pages);
     this.#termLists = new TextTree(this.#pages);
-    this.postings = new PostingTree(this.#pages);
+    this.postings = new PostingTree(this.#pages, (term, document) =>
+      this.watcher?.notePosting(term, document),
+    );
     this.lengths = new LengthTree(this.#pages);
     this.#trees = [this.names, this.#heads, this.#termLists, this.postings, this.lengths].map(
       ({ items }) => items,
@@ -231,15 +247,40 @@ export class SearchIndex {
     return encoded === "" ? undefined : decodeHead(encoded);
   }
 
-  termsOf(document: number): TermList {
-    return decodeTerms(this.#termLists.get(document));
+  /** Returns the terms of one field, or of all. */
+  termsOf(document: number, field?: number): TermList {
+    const encoded = this.#termLists.get(document);
+    return decodeTerms(
+      field === undefined ? encoded : splitTerms(encoded, (each) => each === field).chosen,
+    );
+  }
+
+  /** Returns true if the key has a document. The reader then shows it. */
+  openDocument(key: string): boolean {
+    const { reader, definition } = this;
+    return reader.find(key, definition.isJson) && reader.open(definition.isJson);
+  }
+
+  /** Reads a field of the document at a key. */
+  valuesAt(key: string, field: IndexField): readonly unknown[] {
+    const texts = this.openDocument(key)
+      ? ifFitting(() => readIndexed(this.reader, [field])[0])
+      : undefined;
+    return valuesOf(texts ?? [], field, this.definition.isJson);
+  }
+
+  /** Returns the earliest such time of all live documents, or Infinity. */
+  firstExpiry(time: "expiry" | "fieldExpiry"): number {
+    const kind = time === "expiry" ? TermKind.EXPIRY : TermKind.FIELD_EXPIRY;
+    const document = this.postings.first(numberRange(kind, 0, 0, Infinity));
+    return document === undefined ? Infinity : this.headOf(document)![time];
   }
 
   isDead(document: number): boolean {
     return this.root.deadCount > 0 && this.postings.get(DEAD, document) > 0;
   }
 
-  /** Returns a document that has come with a slot which is open by now, and has not been read. */
+  /** Returns a document that has not been read, and whose slot is open. */
   firstUnread(): number | undefined {
     for (let slot = 0; ; slot++) {
       const document = this.postings.first(numberRange(TermKind.UNREAD, 0, slot, Infinity));
@@ -304,46 +345,74 @@ export class SearchIndex {
     reader.open(definition.isJson);
     const texts = orMisfit(() => readIndexed(reader, definition.fields));
     if (texts instanceof CommandError) return texts;
-    const digest = digestOf(texts);
+    const digest = digestOf(texts, definition.fields);
     const known = this.#documentAt(key);
-    const before = known === undefined ? undefined : this.headOf(known);
-    if (before?.digest === digest && !this.isDead(known!)) {
+    const before = known === undefined || this.isDead(known) ? undefined : this.headOf(known);
+    if (before?.digest === digest) {
+      // The caches may have read the key while its slot was emptied.
+      this.watcher?.noteDocument(known!);
       if (before.expiry !== expiry || before.fieldExpiry !== fieldExpiry)
         this.#put(known, { ...before, expiry, fieldExpiry }, undefined);
       return undefined;
     }
+    const isLight = before !== undefined && haveSameHeavyValues(digest, before.digest);
+    if (isLight && this.#putLight(known!, { ...before, expiry, fieldExpiry, digest }, texts))
+      return undefined;
     const entry = orMisfit(() => new DocumentEntry(definition, texts));
     if (entry instanceof CommandError) return entry;
-    if (!this.#hasRoomFor(entry)) return BEYOND_UNIT;
-    const { length, sortValues } = entry;
-    this.#put(known, { key, slot, expiry, fieldExpiry, length, digest, sortValues }, entry);
+    const { length, sortValues, terms } = entry;
+    const { unitBytesMax } = this.#limits;
+    const isLong = terms.size > SURE_TERMS_MAX;
+    if (isLong && terms.size * UNIT_BYTES_PER_TERM > unitBytesMax) return BEYOND_UNIT;
+    if (isLong && this.#records.unitBytes > unitBytesMax * LONG_DOCUMENTS_SHARE)
+      this.#putUnread(key);
+    else this.#put(known, { key, slot, expiry, fieldExpiry, length, digest, sortValues }, entry);
     return undefined;
   }
 
-  #hasRoomFor({ terms }: DocumentEntry): boolean {
-    if (terms.size <= SURE_TERMS_MAX) return true;
-    const { unitBytesMax } = this.#limits;
-    if (this.#records.unitBytes > unitBytesMax * LONG_DOCUMENTS_SHARE) return false;
-    return terms.size * UNIT_BYTES_PER_TERM <= unitBytesMax;
+  /** Changes only the terms of light fields. Returns false, and changes nothing, if they are many or do not fit. */
+  #putLight(document: number, head: DocumentHead, texts: readonly string[][]): boolean {
+    const { definition } = this;
+    const entry = ifFitting(() => new DocumentEntry(definition, texts, head));
+    const encoded = this.#termLists.get(document);
+    const {
+      chosen: heavy,
+      others: light,
+      count,
+    } = splitTerms(encoded, (field) => isHeavy(definition.fields[field]!));
+    if (entry === undefined || entry.terms.size > Math.min(FEW_TERMS_MAX, TERMS_MAX - count))
+      return false;
+    this.change(() => {
+      this.#putHead(document, { ...head, sortValues: entry.sortValues });
+      this.#putPostings(document, decodeTerms(light), entry.terms);
+      this.#termLists.put(document, heavy + encodeTerms(entry.terms), encoded);
+    });
+    return true;
   }
 
   /** Without an entry, the document keeps its terms and vectors. */
   #put(known: number | undefined, head: DocumentHead, entry: DocumentEntry | undefined): void {
-    const { root, postings } = this;
-    if (known === undefined && root.deadCount > DEAD_MAX)
+    if (known === undefined && this.root.deadCount > DEAD_MAX)
       this.release(FEW_TERMS_MAX + 2 * (entry?.terms.size ?? 0));
     this.change(() => {
-      const document = known ?? this.#takeNumber();
-      const before = known === undefined ? "" : this.#heads.get(document);
-      if (known === undefined) this.names.add(nameInSlot(head.slot, head.key), document);
-      else if (this.isDead(document)) {
-        postings.remove(DEAD, document);
-        root.deadCount--;
-      } else this.#count(document, decodeHead(before), -1);
-      this.#count(document, head, 1);
-      this.#heads.put(document, encodeHead(head), before);
+      const document = this.#putHead(known, head);
       if (entry !== undefined) this.#putEntry(document, entry);
     });
+  }
+
+  /** Returns the number of the document. */
+  #putHead(known: number | undefined, head: DocumentHead): number {
+    const { root, postings } = this;
+    const document = known ?? this.#takeNumber();
+    const before = known === undefined ? "" : this.#heads.get(document);
+    if (known === undefined) this.names.add(nameInSlot(head.slot, head.key), document);
+    else if (this.isDead(document)) {
+      postings.remove(DEAD, document);
+      root.deadCount--;
+    } else this.#count(document, decodeHead(before), -1);
+    this.#count(document, head, 1);
+    this.#heads.put(document, encodeHead(head), before);
+    return document;
   }
 
   #takeNumber(): number {
@@ -359,18 +428,22 @@ export class SearchIndex {
   #count(document: number, head: DocumentHead, sign: 1 | -1): void {
     this.root.count += sign;
     this.root.lengthSum += sign * head.length;
+    this.watcher?.noteDocument(document);
     for (const follower of this.followers) follower.add(document);
     for (const term of termsOfHead(head))
       if (sign === 1) this.postings.put(term, document);
       else this.postings.remove(term, document);
   }
 
-  #putTerms(document: number, terms: TermList): void {
-    const encoded = this.#termLists.get(document);
-    const before = decodeTerms(encoded);
+  #putPostings(document: number, before: TermList, terms: TermList): void {
     for (const term of before.keys()) if (!terms.has(term)) this.postings.remove(term, document);
     for (const [term, frequency] of terms)
       if (before.get(term) !== frequency) this.postings.put(term, document, frequency);
+  }
+
+  #putTerms(document: number, terms: TermList): void {
+    const encoded = this.#termLists.get(document);
+    this.#putPostings(document, decodeTerms(encoded), terms);
     this.#termLists.put(document, encodeTerms(terms), encoded);
   }
 

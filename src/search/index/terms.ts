@@ -19,7 +19,7 @@ export const TermKind = {
   EXPIRY: "e",
   /** When the first field of a hash expires. */
   FIELD_EXPIRY: "h",
-  /** The document has come with the slot in the value, and has not been read yet. */
+  /** The document has not been read yet: it has come with the slot in the value, or its unit was too full. */
   UNREAD: "u",
   /** The document is gone, and still has its other terms. */
   DEAD: "d",
@@ -33,7 +33,9 @@ export type TermKind = (typeof TermKind)[keyof typeof TermKind];
 const HEAD_BYTES = 2;
 export const VALUE_BYTES_MAX = 128;
 const ABOVE_ALL_VALUES = "\xff".repeat(VALUE_BYTES_MAX + 1);
-const double = Buffer.alloc(8);
+export const NUMBER_BYTES = 8;
+const SIGN_BIT = 1 << 31;
+const double = new DataView(new ArrayBuffer(NUMBER_BYTES));
 
 /** The terms from `first` to `last`, which have the same kind and field. */
 export interface TermRange {
@@ -76,22 +78,39 @@ export function numberOfText(text: string): number | undefined {
   return Number.isNaN(number) ? undefined : number;
 }
 
-function flipBits(isNegative: boolean): void {
-  if (isNegative) for (let at = 0; at < double.length; at++) double[at]! ^= 0xff;
-  else double[0]! ^= 0x80;
-}
-
 export function encodeNumber(number: number): string {
   // The sum turns −0 into 0.
-  double.writeDoubleBE(number + 0);
-  flipBits(number < 0);
-  return double.toString("latin1");
+  double.setFloat64(0, number + 0);
+  const flipped = number < 0 ? -1 : 0;
+  const high = double.getInt32(0) ^ (flipped | SIGN_BIT);
+  const low = double.getInt32(4) ^ flipped;
+  return String.fromCharCode(
+    high >>> 24,
+    (high >>> 16) & 0xff,
+    (high >>> 8) & 0xff,
+    high & 0xff,
+    low >>> 24,
+    (low >>> 16) & 0xff,
+    (low >>> 8) & 0xff,
+    low & 0xff,
+  );
 }
 
 export function decodeNumber(value: string): number {
-  double.write(value, "latin1");
-  flipBits(double[0]! < 0x80);
-  return double.readDoubleBE();
+  for (let at = 0; at < NUMBER_BYTES; at++) double.setUint8(at, value.charCodeAt(at));
+  return numberAt(double, 0);
+}
+
+/** Decodes the number at an offset. */
+export function numberAt(view: DataView, at: number): number {
+  const flipped = view.getInt32(at) < 0 ? 0 : -1;
+  double.setInt32(0, view.getInt32(at) ^ (flipped | SIGN_BIT));
+  double.setInt32(4, view.getInt32(at + 4) ^ flipped);
+  return double.getFloat64(0);
+}
+
+export function isExact({ first, last, accepts }: TermRange): boolean {
+  return first === last && accepts === undefined;
 }
 
 export function exactRange(term: string): TermRange {

@@ -10,7 +10,7 @@ import type { ParsedQuery } from "../query/conditions.ts";
 import { ANY_ORDER, slopOf } from "../query/nearness.ts";
 import type { QueryMemory } from "../query/query-memory.ts";
 import type { QuerySettings } from "../query/query-parser.ts";
-import type { LoadedField } from "../query/row-fields.ts";
+import type { EncodedHash, LoadedField } from "../query/row-fields.ts";
 import type { FoundRow, RowSelection } from "../query/selection.ts";
 import type { Language } from "../text/stems.ts";
 import { numberText, type RowValue, ShownValue, type ValueRow } from "./row-values.ts";
@@ -126,13 +126,19 @@ export interface ShownRow {
   readonly key?: string;
   readonly score?: number | undefined;
   readonly values: ValueRow | undefined;
+  /** Takes the place of the values. */
+  readonly encoded?: EncodedHash | undefined;
 }
 
-function partCountOf({ key, score, values }: ShownRow): number {
-  return Number(key !== undefined) + Number(score !== undefined) + Number(values !== undefined);
+function partCountOf({ key, score, values, encoded }: ShownRow): number {
+  return (
+    Number(key !== undefined) +
+    Number(score !== undefined) +
+    Number((values ?? encoded) !== undefined)
+  );
 }
 
-function replyRow(reply: ReplyWriter, { key, score, values }: ShownRow): void {
+function replyRow(reply: ReplyWriter, { key, score, values, encoded }: ShownRow): void {
   const label = (name: string) => reply.protocol === 3 && reply.simple(name);
   if (key !== undefined) {
     label("id");
@@ -141,6 +147,11 @@ function replyRow(reply: ReplyWriter, { key, score, values }: ShownRow): void {
   if (score !== undefined) {
     label("score");
     reply.double(`${score}`);
+  }
+  if (encoded !== undefined) {
+    label("extra_attributes");
+    reply.map(encoded.count);
+    reply.rawLatin1(encoded.bulks);
   }
   if (values === undefined) return;
   label("extra_attributes");

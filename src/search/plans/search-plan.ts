@@ -15,14 +15,10 @@ import {
 } from "../query/conditions.ts";
 import type { QueryMemory } from "../query/query-memory.ts";
 import { parseQuery } from "../query/query-parser.ts";
+import type { SortOrder } from "../query/ranker.ts";
 import type { LoadedField } from "../query/row-fields.ts";
 import { scoredWords } from "../query/scores.ts";
-import {
-  bytesOfRow,
-  type FoundRow,
-  type RowSelection,
-  type SortOrder,
-} from "../query/selection.ts";
+import { bytesOfRow, type FoundRow, type RowSelection } from "../query/selection.ts";
 import { METERS } from "../query/value-parser.ts";
 import { Excerpts } from "./excerpts.ts";
 import {
@@ -81,8 +77,16 @@ export class SearchPlan implements QueryPlan {
       loads: this.#hasContent ? resolveLoads(this.#returned ?? sorted, definition) : [],
       loadsAll: this.#hasContent && this.#returned === undefined,
       loadsArrays: this.#options.dialect >= 3,
+      encodesHashes: this.#showsHashesAsTheyAre(query),
     };
     if (this.#hasContent) this.#excerpts?.check(this.selection);
+  }
+
+  #showsHashesAsTheyAre({ clauses }: ParsedQuery): boolean {
+    if (this.#definition.isJson || !this.#hasContent || this.#returned !== undefined) return false;
+    if (this.#excerpts !== undefined) return false;
+    const sorted = this.#sort && findField(this.#definition, this.#sort.name);
+    return sorted?.name === sorted?.identifier && clauses.every(({ alias }) => alias === undefined);
   }
 
   #takeOption(words: SearchArguments): void {
@@ -154,7 +158,8 @@ export class SearchPlan implements QueryPlan {
       rows.set(row.key, {
         key: row.key,
         score: this.#hasScores ? row.score : undefined,
-        values: this.#hasContent ? this.#valuesOf(row) : undefined,
+        values: this.#hasContent && row.encoded === undefined ? this.#valuesOf(row) : undefined,
+        encoded: row.encoded,
       });
     });
     if (this.#excerpts !== undefined)

@@ -7,16 +7,18 @@
  */
 import { hasSlot, type SlotRange } from "../../base/slots/slot-ranges.ts";
 import type { Steps } from "../../store/jobs/job.ts";
-import type { IndexField } from "../index/catalog.ts";
+import { FILLED } from "../../store/types/streams/index-root.ts";
+import { DocumentSet, SetBuilder } from "../caches/document-set.ts";
+import { IndexCaches } from "../caches/index-caches.ts";
+import type { Postings, TermEntry } from "../caches/term-cache.ts";
 import {
   DocumentEntry,
   type DocumentHead,
   ifFitting,
   readIndexed,
   type TermList,
-  valuesOf,
 } from "../index/document-entry.ts";
-import { nameInSlot, type PostingBatch } from "../index/index-trees.ts";
+import { type DocumentSink, nameInSlot, type PostingBatch } from "../index/index-trees.ts";
 import type { SearchIndex } from "../index/search-index.ts";
 import {
   DEAD,
@@ -27,11 +29,19 @@ import {
   TermKind,
   type TermRange,
 } from "../index/terms.ts";
-import { DocumentSet } from "./document-set.ts";
-import type { QueryMemory } from "./query-memory.ts";
+import { ChangedDocuments } from "./changed-documents.ts";
+import { OBJECT_BYTES, type QueryMemory } from "./query-memory.ts";
 
 /** Items of a tree that one step reads. */
 export const STEP_ITEMS = 128;
+const BATCH_DOCUMENTS = 4096;
+/** Room for the work of one step. All queries share it. */
+export const BATCH = {
+  documents: new Int32Array(BATCH_DOCUMENTS),
+  numbers: new Float64Array(BATCH_DOCUMENTS),
+};
+/** A query holds the postings that it has read for their next use, up to so many bytes in all. */
+const HELD_BYTES_MAX = 32 * 1024;
 
 export interface ViewParts {
   readonly index: SearchIndex;
@@ -47,18 +57,33 @@ export class IndexView {
   readonly index: SearchIndex;
   readonly memory: QueryMemory;
   /** The documents that have been written since the view was made, or have expired fields. */
-  readonly changed: DocumentSet;
+  readonly changed: ChangedDocuments;
+  readonly caches: IndexCaches;
+  /** The numbers that had been given out when the view was made. */
+  readonly all: DocumentSet;
+  /** Whether the postings had all fields of all documents then. */
+  readonly isFilled: boolean;
   readonly #parts: ViewParts;
-  readonly #limit: number;
-  readonly #spareSets: DocumentSet[] = [];
+  readonly #startMs: number;
+  readonly #quietUntilMs: number;
+  readonly #hasGaps: boolean;
+  readonly #held = new Map<string, Postings>();
+  #heldBytes = 0;
+  #changedBytes = 0;
 
   /** REQUIRES: a unit is open. The caller closes the view. */
   constructor(parts: ViewParts) {
+    const { root, definition } = parts.index.open();
     this.#parts = parts;
     this.index = parts.index;
     this.memory = parts.memory;
-    this.#limit = this.index.open().root.numbersGiven;
-    this.changed = this.takeSet();
+    this.caches = IndexCaches.of(this.index);
+    this.all = new DocumentSet(root.numbersGiven);
+    this.isFilled = !definition.skipsScan && root.fillCursor === FILLED;
+    this.#hasGaps = root.count < root.numbersGiven;
+    this.#startMs = parts.store.nowMs;
+    this.#quietUntilMs = this.caches.quietUntilMs;
+    this.changed = new ChangedDocuments(root.numbersGiven);
     this.index.followers.add(this.changed);
   }
 
@@ -66,23 +91,67 @@ export class IndexView {
     this.index.followers.delete(this.changed);
   }
 
-  /** Returns an empty set. */
-  takeSet(): DocumentSet {
-    if (this.#spareSets.length > 0) return this.#spareSets.pop()!;
-    this.memory.use(Math.ceil(this.#limit / 8));
-    return new DocumentSet(this.#limit);
+  get hasChanges(): boolean {
+    return this.changed.bytes > 0;
   }
 
-  giveSet(set: DocumentSet): void {
-    set.clear();
-    this.#spareSets.push(set);
+  /** Opens the index, within a step. */
+  open(): SearchIndex {
+    this.memory.use(this.changed.bytes - this.#changedBytes);
+    this.#changedBytes = this.changed.bytes;
+    return this.index.open();
+  }
+
+  /** Returns true if a match is as it was found, and cannot have expired since. Its head need not be read then. */
+  isIntact(document: number): boolean {
+    const { nowMs } = this.#parts.store;
+    const isInTime =
+      nowMs < this.#quietUntilMs || (nowMs === this.#startMs && this.#quietUntilMs >= 0);
+    return isInTime && !this.changed.has(document);
+  }
+
+  /** Reads members from `place` on into the batch. Returns how many come before the first changed one. */
+  readUnchanged(set: DocumentSet, place: number): number {
+    if (!this.hasChanges) return set.read(place, BATCH.documents);
+    const count = set.read(place, BATCH.documents, STEP_ITEMS);
+    let at = 0;
+    while (at < count && !this.changed.has(BATCH.documents[at]!)) at++;
+    return at;
+  }
+
+  /** Returns the postings of a term if one step gets them. For use within a step. */
+  peek(term: string): Postings | undefined {
+    return this.#held.get(term) ?? this.#hold(this.caches.terms.open(term));
+  }
+
+  /** Returns undefined if it has given up after `stepsMax`. */
+  *postingsOf(term: string, stepsMax = Infinity): Steps<Postings | undefined> {
+    const held = this.#held.get(term);
+    if (held !== undefined) return held;
+    let entry!: TermEntry;
+    yield () => {
+      entry = this.caches.terms.open(term);
+    };
+    for (let step = 1; entry.postings === undefined && step < stepsMax; step++) {
+      if (!entry.isKept) this.memory.admit(entry.bytes);
+      yield () => entry.advance();
+    }
+    return this.#hold(entry);
+  }
+
+  #hold({ term, postings, bytes, isKept }: TermEntry): Postings | undefined {
+    if (postings === undefined || isKept || this.#heldBytes + bytes > HELD_BYTES_MAX)
+      return postings;
+    this.#heldBytes += 4 * OBJECT_BYTES + bytes;
+    this.#held.set(term, postings);
+    return postings;
   }
 
   /** Runs `read` in a step in which the index is open. */
   *access<T>(read: (index: SearchIndex) => T): Steps<T> {
     let result: T;
     yield () => {
-      result = read(this.index.open());
+      result = read(this.open());
     };
     return result!;
   }
@@ -90,15 +159,15 @@ export class IndexView {
   /** Visits the postings of a range, or adds their documents to a set. Returns false if it has given up after `stepsMax`. */
   *scan(
     range: TermRange,
-    visit: DocumentSet | ((batch: PostingBatch) => void),
-    stepsMax = () => Infinity,
+    visit: DocumentSink | ((batch: PostingBatch) => void),
+    stepsMax = Infinity,
   ): Steps<boolean> {
     let batch: PostingBatch | undefined;
     const into = typeof visit === "function" ? undefined : visit;
     const read = (): void => {
-      batch = this.index.open().postings.scan(range, batch?.next, STEP_ITEMS, into);
+      batch = this.open().postings.scan(range, batch?.next, STEP_ITEMS, into);
     };
-    for (let step = 0; step === 0 || step < stepsMax(); step++) {
+    for (let step = 0; step === 0 || step < stepsMax; step++) {
       yield read;
       if (typeof visit === "function") visit(batch!);
       if (batch!.next === undefined) return true;
@@ -106,35 +175,37 @@ export class IndexView {
     return false;
   }
 
-  /** Returns the documents that are not hidden. With `mayHaveFree` it saves the work of leaving out numbers without a document. */
-  *visible(mayHaveFree: boolean): Steps<DocumentSet> {
+  /** Returns the hidden documents. With `mayLackFree` it saves the work for numbers without a document. */
+  *hidden(mayLackFree: boolean): Steps<DocumentSet> {
+    const hidden = new SetBuilder(this.all.end);
+    // Documents only move on in this order, so the scans miss none.
+    if (this.#startMs >= this.#quietUntilMs) yield* this.#hideLapsed(hidden);
+    for (const slots of this.#parts.hiddenSlots) yield* this.#hideIn(slots, hidden, () => true);
+    if (this.#hasGaps)
+      for (const term of mayLackFree ? [DEAD] : [DEAD, FREE])
+        hidden.addAll((yield* this.postingsOf(term))!.documents);
+    return hidden.build();
+  }
+
+  /** Adds the documents that have expired, or have gone with their slot. REQUIRES: `hidden` is empty. */
+  *#hideLapsed(hidden: SetBuilder): Steps {
     const { store, hiddenSlots } = this.#parts;
     const { nowMs } = store;
-    const set = this.takeSet();
-    let hiddenCount = 0;
-    const hide = ({ documents }: { documents: readonly number[] }): void => {
-      for (const document of documents) set.delete(document);
-      hiddenCount += documents.length;
-    };
-    set.fill();
-    yield* this.scan(numberRange(TermKind.EXPIRY, 0, 0, nowMs), hide);
-    if (hiddenCount > 0) yield () => store.keyspace.noteExpired(nowMs);
+    yield* this.scan(numberRange(TermKind.EXPIRY, 0, 0, nowMs), hidden);
+    if (hidden.bytes > 0) yield () => store.keyspace.noteExpired(nowMs);
     yield* this.scan(numberRange(TermKind.FIELD_EXPIRY, 0, 0, nowMs), this.changed);
-    // Documents only move on in this order, so the scans miss none.
     const emptied: number[] = [];
     yield* this.scan(exactRange(EMPTIED), ({ documents }) => emptied.push(...documents));
     for (const slot of emptied)
       if (!hasSlot(hiddenSlots, slot))
-        yield* this.#hideIn({ start: slot, end: slot }, set, (document) => this.#isGone(document));
-    for (const slots of hiddenSlots) yield* this.#hideIn(slots, set, () => true);
-    yield* this.scan(exactRange(DEAD), hide);
-    if (!mayHaveFree) yield* this.scan(exactRange(FREE), hide);
-    return set;
+        yield* this.#hideIn({ start: slot, end: slot }, hidden, (document) =>
+          this.#isGone(document),
+        );
   }
 
   *#hideIn(
     { start, end }: SlotRange,
-    set: DocumentSet,
+    hidden: SetBuilder,
     isHidden: (document: number) => boolean,
   ): Steps {
     let from: string | undefined = nameInSlot(start);
@@ -143,7 +214,7 @@ export class IndexView {
         const { documents, next } = this.index
           .open()
           .names.scan(from!, nameInSlot(end + 1), STEP_ITEMS);
-        for (const document of documents) if (isHidden(document)) set.delete(document);
+        for (const document of documents) if (isHidden(document)) hidden.add(document);
         from = next;
       };
   }
@@ -156,7 +227,7 @@ export class IndexView {
   /** Returns undefined if the document is hidden now. For use within a step, as are all further methods. */
   headOf(document: number): DocumentHead | undefined {
     const { store, hiddenSlots } = this.#parts;
-    const head = this.index.open().headOf(document);
+    const head = this.open().headOf(document);
     if (head === undefined || head.digest === "" || this.index.isDead(document)) return undefined;
     if (hasSlot(hiddenSlots, head.slot)) return undefined;
     if (head.expiry !== 0 && head.expiry <= store.nowMs) {
@@ -165,7 +236,7 @@ export class IndexView {
     }
     if (!this.hasExpiredFields(head)) return head;
     this.changed.add(document);
-    return this.openDocument(head.key) ? head : undefined;
+    return this.index.openDocument(head.key) ? head : undefined;
   }
 
   hasExpiredFields({ fieldExpiry }: DocumentHead): boolean {
@@ -183,20 +254,6 @@ export class IndexView {
   isFieldExpired(document: number, field: number): boolean {
     const head = this.changed.has(document) ? this.index.open().headOf(document) : undefined;
     if (head === undefined || !this.hasExpiredFields(head)) return false;
-    return this.valuesAt(head.key, this.index.definition.fields[field]!).length === 0;
-  }
-
-  /** Returns true if the key has a document. The index's reader then shows it. */
-  openDocument(key: string): boolean {
-    const { reader, definition } = this.index;
-    return reader.find(key, definition.isJson) && reader.open(definition.isJson);
-  }
-
-  valuesAt(key: string, field: IndexField): readonly unknown[] {
-    const { reader, definition } = this.index;
-    const texts = this.openDocument(key)
-      ? ifFitting(() => readIndexed(reader, [field])[0])
-      : undefined;
-    return valuesOf(texts ?? [], field, definition.isJson);
+    return this.index.valuesAt(head.key, this.index.definition.fields[field]!).length === 0;
   }
 }

@@ -1,5 +1,5 @@
 /**
- * Finds the documents that match a query. Each condition narrows a set of candidates, the cheapest first.
+ * Finds the documents that match a query. Each condition narrows a set of candidates, the cheapest and rarest first.
  *
  * A condition can also be tested on one document. That serves where few candidates meet a wide range, for phrases, and for the
  * documents that have changed meanwhile. So a document that matches during the whole query is found, however it changes.
@@ -8,10 +8,11 @@
 import { missingCase } from "../../base/assert.ts";
 import { CommandError } from "../../base/reply-errors.ts";
 import type { Steps } from "../../store/jobs/job.ts";
+import { DocumentSet, SetBuilder } from "../caches/document-set.ts";
 import type { IndexField } from "../index/catalog.ts";
 import type { TermList } from "../index/document-entry.ts";
 import { nameInSlot } from "../index/index-trees.ts";
-import { isInRange, type TermRange } from "../index/terms.ts";
+import { isExact, isInRange, type TermRange } from "../index/terms.ts";
 import { noteWork, Work } from "../shared/long-turns.ts";
 import { stopWordsOf, wordsOf } from "../text/words.ts";
 import {
@@ -20,13 +21,13 @@ import {
   type QueryCondition,
   type VectorClause,
 } from "./conditions.ts";
-import type { DocumentSet } from "./document-set.ts";
-import { type IndexView, STEP_ITEMS } from "./index-view.ts";
+import type { IndexView } from "./index-view.ts";
 import { areWordsNear } from "./nearness.ts";
 import { OBJECT_BYTES } from "./query-memory.ts";
+import { withRange } from "./range-filter.ts";
 
-/** The test of one document costs about as much as so many items of a scan. */
-const ITEMS_PER_TEST = 16;
+/** An intersection looks at so many terms to find its rarest part. */
+const PEEKED_TERMS_MAX = 16;
 /** A range of vectors first asks for so many hits, and then for so many times more. */
 const HITS_MIN = 4096;
 const HITS_FACTOR = 16;
@@ -46,9 +47,6 @@ interface Candidate {
   /** The work of its test so far. */
   work: number;
 }
-
-const isExact = ({ first, last, accepts }: TermRange): boolean =>
-  first === last && accepts === undefined;
 
 /** Only the order of the results counts. */
 function costOf(condition: QueryCondition): number {
@@ -92,7 +90,8 @@ export class Matcher {
   readonly #view: IndexView;
   readonly #query: ParsedQuery;
   readonly #distances = new Map<VectorClause, Map<number, number>>();
-  readonly #spareHits: number;
+  readonly spareHits: number;
+  #hidden = DocumentSet.EMPTY;
   /** The distance of the last hit of KNN, if there may be documents beyond it. */
   #reach: number | undefined = undefined;
 
@@ -100,7 +99,7 @@ export class Matcher {
   constructor(view: IndexView, query: ParsedQuery, spareHits: number) {
     this.#view = view;
     this.#query = query;
-    this.#spareHits = spareHits;
+    this.spareHits = spareHits;
   }
 
   /** Whether more spare hits may give more results of findAll(). */
@@ -110,19 +109,15 @@ export class Matcher {
 
   *findAll(): Steps<DocumentSet> {
     const { condition, nearest } = this.#query;
-    if (nearest === undefined) return yield* this.#find(condition);
     // LangChain filters by a phrase that all documents have. If the nearest ones have it, the others need not be read.
-    const wider = withoutPhrases(condition);
+    const wider = nearest === undefined ? condition : withoutPhrases(condition);
+    this.#hidden = yield* this.#view.hidden(needsTerm(wider));
+    if (nearest === undefined) return yield* this.#find(condition);
     if (wider !== condition) {
-      const hits = yield* this.#find(wider);
-      yield* this.#narrowByVector(nearest, hits);
-      const count = hits.count();
-      yield* this.#narrowByTest(condition, hits);
-      if (hits.count() === count) return hits;
+      const hits = yield* this.#narrowByVector(nearest, yield* this.#find(wider));
+      if ((yield* this.#narrowByTest(condition, hits)).count === hits.count) return hits;
     }
-    const hits = yield* this.#find(condition);
-    yield* this.#narrowByVector(nearest, hits);
-    return hits;
+    return yield* this.#narrowByVector(nearest, yield* this.#find(condition));
   }
 
   /** Returns false if a result of findAll() has changed, and no longer matches. For use within a step, as is the next one. */
@@ -145,93 +140,121 @@ export class Matcher {
   }
 
   *#find(condition: QueryCondition): Steps<DocumentSet> {
-    const set = yield* this.#view.visible(needsTerm(condition));
-    yield* this.#narrow(condition, set);
-    yield* this.#narrowByTest(condition, set, this.#view.changed);
-    return set;
+    const view = this.#view;
+    const set = (yield* this.#narrow(condition, view.all)).without(this.#hidden);
+    view.memory.use(set.bytes);
+    if (!view.hasChanges) return set;
+    const changed = yield* this.#those(view.changed, () => true);
+    return set.without(changed).or(yield* this.#narrowByTest(condition, changed));
   }
 
-  /** Removes the documents that do not meet the condition. */
-  *#narrow(condition: QueryCondition, set: DocumentSet): Steps {
-    yield;
-    if (set.next(0) < 0) return;
+  /** Returns the documents of the set that meet the condition. It may be wrong about hidden and changed ones. */
+  *#narrow(condition: QueryCondition, set: DocumentSet): Steps<DocumentSet> {
+    if (set.count === 0) return set;
     switch (condition.type) {
       case "and":
-        for (const part of condition.parts.toSorted((one, other) => costOf(one) - costOf(other)))
-          yield* this.#narrow(part, set);
-        return;
-      case "or": {
-        const others = this.#view.takeSet();
-        others.copy(set);
-        for (const part of condition.parts) yield* this.#exclude(part, others);
-        set.subtract(others);
-        return this.#view.giveSet(others);
-      }
+        return condition.parts.length === 0 ? set : yield* this.#narrowByAll(condition.parts, set);
+      case "or":
+        return (yield* this.#union(condition.parts, set, (part) => this.#narrow(part, set)))!;
       case "not":
-        return yield* this.#exclude(condition.part, set);
+        return set.without(yield* this.#narrow(condition.part, set));
       case "optional":
-        return;
+        return set;
       case "weighted":
         return yield* this.#narrow(condition.part, set);
       case "terms":
-        if (yield* this.narrowByScan(condition.ranges, set)) return;
-        return yield* this.#narrowByTest(condition, set);
+        return (
+          (yield* this.#union(condition.ranges, set, (range) =>
+            withRange(this.#view, range, set),
+          )) ?? (yield* this.#narrowByTest(condition, set))
+        );
       case "phrase":
         return yield* this.#narrowByTest(condition, set);
       case "keys":
         return yield* this.#narrowByKeys(condition.keys, set);
       case "near":
-        return yield* this.#narrowByVector(condition.clause, set);
+        return yield* this.#narrowByVector(condition.clause, set.without(this.#hidden));
       default:
         return missingCase(condition);
     }
   }
 
-  *#exclude(condition: QueryCondition, set: DocumentSet): Steps {
-    const matches = this.#view.takeSet();
-    matches.copy(set);
-    yield* this.#narrow(condition, matches);
-    set.subtract(matches);
-    this.#view.giveSet(matches);
-  }
-
-  /**
-   * Removes the unchanged documents that have no term of the ranges. Gives up, and returns false, once a scan has cost as much as the
-   * test of all candidates will.
-   */
-  *narrowByScan(ranges: readonly TermRange[], set: DocumentSet): Steps<boolean> {
-    const found = this.#view.takeSet();
-    // Most scans take one step, and need no count.
-    let count: number | undefined;
-    const stepsMax = (): number => {
-      count ??= set.count();
-      return (count * ITEMS_PER_TEST) / STEP_ITEMS;
+  *#narrowByAll(parts: readonly QueryCondition[], candidates: DocumentSet): Steps<DocumentSet> {
+    const { memory } = this.#view;
+    let ordered = parts;
+    yield () => {
+      ordered = this.#inOrder(parts);
     };
-    let isComplete = true;
-    for (const range of ranges) isComplete &&= yield* this.#view.scan(range, found, stepsMax);
-    if (isComplete) set.intersect(found, this.#view.changed);
-    this.#view.giveSet(found);
-    return isComplete;
+    let set = candidates;
+    for (const part of ordered) {
+      const { bytes } = set;
+      memory.use(bytes);
+      if (bytes > 0) yield;
+      set = yield* this.#narrow(part, set);
+      memory.use(-bytes);
+    }
+    return set;
   }
 
-  *#narrowByKeys(keys: ReadonlySet<string>, set: DocumentSet): Steps {
+  /** Sorts the parts of an intersection. For use within a step. */
+  #inOrder(parts: readonly QueryCondition[]): QueryCondition[] {
+    const view = this.#view;
+    let peeks = 0;
+    const sizeOf = ({ first }: TermRange): number =>
+      (peeks++ < PEEKED_TERMS_MAX ? view.peek(first)?.documents.count : undefined) ??
+      view.all.count;
+    return parts
+      .map((part) => {
+        const cost = costOf(part);
+        const size =
+          cost === 0 && part.type === "terms"
+            ? part.ranges.reduce((sum, range) => sum + sizeOf(range), 0)
+            : view.all.count / 2;
+        return { part, cost, size };
+      })
+      .sort((one, other) => one.cost - other.cost || one.size - other.size)
+      .map(({ part }) => part);
+  }
+
+  /** Joins the results for all parts, which are within `set`. Returns undefined if one of them is. */
+  *#union<Part>(
+    parts: readonly Part[],
+    set: DocumentSet,
+    find: (part: Part) => Steps<DocumentSet | undefined>,
+  ): Steps<DocumentSet | undefined> {
+    const { memory } = this.#view;
+    const all = new SetBuilder(set.end);
+    for (const part of parts) {
+      const { bytes } = all;
+      memory.use(bytes);
+      if (parts.length > 1) yield;
+      const found = yield* find(part);
+      memory.use(-bytes);
+      if (found === undefined) return undefined;
+      all.addAll(found);
+    }
+    return all.build();
+  }
+
+  *#narrowByKeys(keys: ReadonlySet<string>, set: DocumentSet): Steps<DocumentSet> {
     const { index } = this.#view;
-    const found = this.#view.takeSet();
+    const found = new SetBuilder(set.end);
     for (const key of keys)
       yield () => {
         if (!index.reader.find(key, index.definition.isJson)) return;
         const document = index.open().names.get(nameInSlot(index.reader.slot, key));
         if (document !== undefined) found.add(document);
       };
-    set.intersect(found);
-    this.#view.giveSet(found);
+    return set.and(found.build());
   }
 
-  *#narrowByVector(clause: VectorClause, set: DocumentSet): Steps {
-    for (const document of this.#view.changed)
-      yield () => this.#view.isFieldExpired(document, clause.field) && set.delete(document);
-    const wanted = clause.count + this.#spareHits;
-    const most = Math.min(wanted, set.count());
+  *#narrowByVector(clause: VectorClause, candidates: DocumentSet): Steps<DocumentSet> {
+    const view = this.#view;
+    const set = candidates.without(
+      yield* this.#those(view.changed, (document) => view.isFieldExpired(document, clause.field)),
+    );
+    const wanted = clause.count + this.spareHits;
+    const most = Math.min(wanted, set.count);
     let count = clause.radius === undefined ? most : Math.min(most, HITS_MIN);
     let distances = yield* this.#search(clause, set, count);
     while (distances.size === count && count < most) {
@@ -242,8 +265,9 @@ export class Matcher {
     this.#distances.set(clause, distances);
     if (clause === this.#query.nearest)
       this.#reach = distances.size === wanted ? [...distances.values()].at(-1) : undefined;
-    set.clear();
-    for (const document of distances.keys()) set.add(document);
+    const hits = new SetBuilder(set.end);
+    for (const document of distances.keys()) hits.add(document);
+    return hits.build();
   }
 
   /** Returns the distances of the nearest `count` documents of the set. */
@@ -259,8 +283,8 @@ export class Matcher {
       query: vector,
       count,
       efRuntime,
-      allowed: new Uint32Array(set.words.buffer),
-      allowedCount: set.count(),
+      allowed: new Uint32Array(set.toWords().buffer),
+      allowedCount: set.count,
       ...(radius !== undefined && { radius }),
     };
     const search = yield* view.access(({ vectors }) => vectors.get(field)!.search(request));
@@ -269,10 +293,15 @@ export class Matcher {
     return new Map(search.hits.map(({ document, distance }) => [document, distance]));
   }
 
-  /** Decides for each document of `tested` whether it belongs to `set`. */
-  *#narrowByTest(condition: QueryCondition, set: DocumentSet, tested = set): Steps {
-    for (const document of tested)
-      yield () => (this.#test(condition, document) ? set.add(document) : set.delete(document));
+  #narrowByTest(condition: QueryCondition, set: DocumentSet): Steps<DocumentSet> {
+    return this.#those(set, (document) => this.#test(condition, document));
+  }
+
+  /** Returns the documents that pass a test. Each takes a step. */
+  *#those(documents: Iterable<number>, passes: (document: number) => boolean): Steps<DocumentSet> {
+    const found = new SetBuilder(this.#view.all.end);
+    for (const document of documents) yield () => passes(document) && found.add(document);
+    return found.build();
   }
 
   #test(condition: QueryCondition, document: number): boolean {
@@ -304,7 +333,7 @@ export class Matcher {
         if (condition.nearness !== undefined)
           return areWordsNear(condition.nearness, condition.fields, {
             definition: this.#view.index.definition,
-            valuesOf: (field) => this.#view.valuesAt(candidate.key, field),
+            valuesOf: (field) => this.#view.index.valuesAt(candidate.key, field),
             spend: (work) => spend(candidate, work),
           });
         return condition.fields.some((field) => this.#hasPhrase(candidate, field, condition.words));
@@ -321,7 +350,7 @@ export class Matcher {
     if (field.flags.includes("NOINDEX")) return false;
     const stopWords = stopWordsOf(this.#view.index.definition);
     const spaced = (all: readonly string[]) => GAP + all.join(GAP) + GAP;
-    const texts = this.#view.valuesAt(candidate.key, field).map(String);
+    const texts = this.#view.index.valuesAt(candidate.key, field).map(String);
     for (const { length } of texts) spend(candidate, length);
     return texts.some((text) => spaced(wordsOf(text, stopWords)).includes(spaced(words)));
   }

@@ -1,6 +1,9 @@
-/** The values that a row takes from its document. */
-import type { SearchIndex } from "../index/search-index.ts";
-import type { QueryMemory } from "./query-memory.ts";
+/** The values that a row takes from its document. Queries with many rows keep short values of the schema's fields in columns. */
+
+import { latin1Of } from "../../base/bytes/bytes.ts";
+import { ReplyWriter } from "../../resp/reply-writer.ts";
+import type { ValueColumns } from "../caches/index-caches.ts";
+import type { IndexView } from "./index-view.ts";
 
 /** A value that rows have. */
 export interface LoadedField {
@@ -14,6 +17,8 @@ export interface RowLoads {
   readonly loadsAll: boolean;
   /** Whether the text of a path is an array of all its matches, instead of the first. */
   readonly loadsArrays: boolean;
+  /** Whether the reply shows each hash as it is. A small one is then encoded at once, instead of having fields. */
+  readonly encodesHashes?: boolean;
 }
 
 type TypedValue = string | number | null;
@@ -21,6 +26,18 @@ type TypedValue = string | number | null;
 /** Replies show the text. Stages compute with the value, which is left out if it is the text. A node of 0.7.0 neither sends nor reads it. */
 export type RowField = readonly [name: string, text: string, value?: TypedValue];
 
+/** The names and values of a hash, as bulk strings. */
+export interface EncodedHash {
+  readonly count: number;
+  readonly bulks: string;
+}
+
+/** A query with fewer rows uses no columns. */
+const COLUMN_ROWS_MIN = 64;
+const COLUMN_TEXT_BYTES_MAX = 64;
+/** Stands in a column for a missing value. A document with this very text is read each time. */
+const ABSENT = "\0";
+const encoder = new ReplyWriter();
 const WHOLE_DOCUMENT: LoadedField = { identifier: "$", name: "$" };
 
 /** As in Redis, a boolean becomes 1 or 0, and an array or an object stays JSON. */
@@ -39,22 +56,91 @@ function jsonField(name: string, matches: readonly string[], isArray: boolean): 
   return [name, first === "true" || first === "false" ? `${value}` : first, value];
 }
 
-/** REQUIRES: the index's reader has the document open. */
-export function readRowFields(
-  { reader, definition: { isJson } }: SearchIndex,
-  { loads, loadsAll, loadsArrays }: RowLoads,
-  memory: QueryMemory,
-): RowField[] {
-  let rowBytes = 0;
-  const admit = (bytes: number): void => {
-    rowBytes += bytes;
-    memory.reserve(2 * rowBytes);
-  };
-  const fields: RowField[] = loadsAll && !isJson ? reader.readFields(admit) : [];
-  for (const { identifier, name } of loadsAll && isJson ? [...loads, WHOLE_DOCUMENT] : loads) {
-    const texts = reader.read(identifier, admit);
-    if (texts.length > 0)
-      fields.push(isJson ? jsonField(name, texts, loadsArrays) : [name, texts[0]!]);
+/** All methods are for use within a step. */
+export class FieldReader {
+  readonly #view: IndexView;
+  readonly #wanted: RowLoads;
+  readonly #isJson: boolean;
+  /** For each load; undefined unless all have columns. */
+  readonly #columns: readonly ValueColumns[] | undefined;
+
+  constructor(view: IndexView, wanted: RowLoads, rowCount: number) {
+    const { fields, isJson } = view.index.definition;
+    this.#view = view;
+    this.#wanted = wanted;
+    this.#isJson = isJson;
+    if (wanted.loadsAll || (rowCount < COLUMN_ROWS_MIN && wanted.loads.length > 0)) return;
+    const loaded = wanted.loads.map((load) =>
+      fields.find(({ identifier }) => identifier === load.identifier),
+    );
+    if (loaded.every((field) => field !== undefined))
+      this.#columns = loaded.map((field) => view.caches.values(field));
   }
-  return fields;
+
+  /** Returns undefined if the document has to be read. */
+  cached(document: number): RowField[] | undefined {
+    const columns = this.#columns;
+    if (columns === undefined || (columns.length > 0 && !this.#view.isIntact(document)))
+      return undefined;
+    const { loads } = this.#wanted;
+    const fields: RowField[] = [];
+    for (let at = 0; at < columns.length; at++) {
+      const value = columns[at]!.numbers.get(document) ?? columns[at]!.texts.get(document);
+      if (value === undefined) return undefined;
+      if (value !== ABSENT) fields.push(this.#fieldOf(loads[at]!.name, value));
+    }
+    return fields;
+  }
+
+  #fieldOf(name: string, value: string | number): RowField {
+    return this.#isJson
+      ? jsonField(name, [`${value}`], this.#wanted.loadsArrays)
+      : [name, `${value}`];
+  }
+
+  /** Returns undefined if the row needs read() instead. REQUIRES: the index's reader has the document open, as for read(). */
+  encode(): EncodedHash | undefined {
+    const { reader } = this.#view.index;
+    if (this.#wanted.encodesHashes !== true || reader.hasParts) return undefined;
+    encoder.length = 0;
+    const count = reader.writeFields(encoder);
+    return { count, bulks: latin1Of(encoder.buffer, 0, encoder.length) };
+  }
+
+  read(document: number): RowField[] {
+    const {
+      index: { reader },
+      memory,
+    } = this.#view;
+    const { loads, loadsAll, loadsArrays } = this.#wanted;
+    const isJson = this.#isJson;
+    const columns = this.#view.isIntact(document) ? this.#columns : undefined;
+    let rowBytes = 0;
+    const admit = (bytes: number): void => {
+      rowBytes += bytes;
+      memory.reserve(2 * rowBytes);
+    };
+    const fields: RowField[] = loadsAll && !isJson ? reader.readFields(admit) : [];
+    (loadsAll && isJson ? [...loads, WHOLE_DOCUMENT] : loads).forEach(
+      ({ identifier, name }, at) => {
+        const texts = reader.read(identifier, admit);
+        if (columns !== undefined) remember(columns[at]!, document, texts);
+        if (texts.length > 0)
+          fields.push(isJson ? jsonField(name, texts, loadsArrays) : [name, texts[0]!]);
+      },
+    );
+    return fields;
+  }
+}
+
+function remember(
+  { numbers, texts }: ValueColumns,
+  document: number,
+  matches: readonly string[],
+): void {
+  const [text = ABSENT] = matches;
+  if (matches.length > 1 || matches[0] === ABSENT || text.length > COLUMN_TEXT_BYTES_MAX) return;
+  const number = Number(text);
+  if (Number.isFinite(number) && `${number}` === text) numbers.put(document, number);
+  else texts.put(document, text);
 }

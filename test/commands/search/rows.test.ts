@@ -170,20 +170,18 @@ test("a long text is indexed up to the limit of terms", async () => {
   expect(await ask("FT.SEARCH books 16999 NOCONTENT")).toEqual([1, "book"]);
 });
 
-test("a long text does not take the room of a transaction that has written much", async () => {
+test("a long text in a transaction that has written much is found afterwards, by both its indexes", async () => {
   const text = Array.from({ length: 17_000 }, (_, at) => at).join(" ");
-  await ask("FT.CREATE tomes PREFIX 1 tome SCHEMA t TEXT NOSTEM");
+  for (const name of ["tomes", "volumes"])
+    await ask(`FT.CREATE ${name} PREFIX 1 tome SCHEMA t TEXT NOSTEM`);
   await ask("MULTI");
   for (let at = 0; at < 90; at++)
     await askValue(connection, "SET", `pad${at}`, "x".repeat(100_000));
   await askValue(connection, "HSET", "tome1", "t", text);
   await ask("HSET tome2 t 7");
   expect(await ask("EXEC")).toHaveLength(92);
-  expect(await ask("FT.SEARCH tomes 7 NOCONTENT")).toEqual([1, "tome2"]);
-  expect((await errorsOf("tomes")).slice(1)).toEqual([
-    expect.stringContaining("by itself"),
-    "tome1",
-  ]);
+  for (const name of ["tomes", "volumes"])
+    expect(await ask(`FT.SEARCH ${name} 7 NOCONTENT`)).toEqual([2, "tome2", "tome1"]);
 });
 
 test("FT.INFO names the last document that was left out, also after a restart", async () => {
