@@ -158,12 +158,22 @@ function announceProcess(config: Config, log: Logger): (state: string) => void {
   };
 }
 
+function openFileSystem(clock: Clock, log: Logger): DiskFileSystem {
+  const fileSystem = new DiskFileSystem(clock);
+  fileSystem.onNoWaitRefused = () =>
+    log.warn(
+      {},
+      "the file system refuses RWF_NOWAIT, as overlayfs and tmpfs do, so reads from tables take more CPU: put dir on a volume with ext4 or XFS",
+    );
+  return fileSystem;
+}
+
 async function serve(sources: ConfigSources, config: Config, logger: RootLogger): Promise<void> {
   const ring = openRing(config, logger.child("server"));
   const clock = ring?.clock ?? new SystemClock();
   const tlsSetup = TlsSetup.open({ config, clock, logger: logger.child("tls") });
   const tls = tlsSetup?.credentials;
-  const fileSystem = new DiskFileSystem(clock);
+  const fileSystem = openFileSystem(clock, logger.child("server"));
   const directory = config.get("dir");
   makeDataDirectory(directory);
   const lock = DirectoryLock.acquire(directory);

@@ -19,7 +19,7 @@ import {
   withDescriptor,
 } from "../process/spare-descriptors.ts";
 import { DirectReads } from "./direct-reads.ts";
-import { type Cached, readCached } from "./page-cache.ts";
+import { type Cached, PageResidence, readCached } from "./page-cache.ts";
 
 export type OpenMode = "read" | "create" | "read-write";
 
@@ -93,8 +93,12 @@ class DiskFile implements File {
   readonly path: string;
   readonly #descriptor: number;
   readonly #direct: DirectReads | undefined;
+  readonly #onNoWaitRefused: () => void;
+  /** Undefined unless the file system has refused RWF_NOWAIT. */
+  #residence: PageResidence | undefined = undefined;
 
-  constructor(path: string, descriptor: number, direct?: DirectReads) {
+  constructor(path: string, descriptor: number, onNoWaitRefused: () => void, direct?: DirectReads) {
+    this.#onNoWaitRefused = onNoWaitRefused;
     this.#direct = direct;
     this.path = path;
     this.#descriptor = descriptor;
@@ -119,7 +123,13 @@ class DiskFile implements File {
   }
 
   readCached(into: Uint8Array, position: number): Cached {
-    return readCached(this.#descriptor, into, position);
+    if (this.#residence === undefined) {
+      const cached = readCached(this.#descriptor, into, position);
+      if (cached !== undefined) return cached;
+      this.#residence = new PageResidence(this.#descriptor, this.size());
+      this.#onNoWaitRefused();
+    }
+    return this.#residence.probe(position, into.length);
   }
 
   readAsync(into: Uint8Array, position: number): Promise<number> {
@@ -167,6 +177,8 @@ class DiskFile implements File {
 
   /** What it would report, sync() has reported. */
   close(): void {
+    this.#residence?.close();
+    this.#residence = undefined;
     // Where they are closed faster than that is done, they must not add up.
     if (closing.length < CLOSING_MAX) closeSoon(this.#descriptor);
     else attempt("close", this.path, () => closeNow(this.#descriptor));
@@ -215,6 +227,9 @@ export class DiskFileSystem implements FileSystem {
   /** Undefined after the first openDirect(). */
   #clock: Pick<Clock, "immediate"> | undefined;
   #direct: DirectReads | undefined = undefined;
+  #refusesNoWait = false;
+  /** Called once if the file system refuses RWF_NOWAIT. */
+  onNoWaitRefused: (() => void) | undefined = undefined;
 
   /** Without `clock` there are no direct reads. */
   constructor(clock?: Pick<Clock, "immediate">) {
@@ -222,16 +237,31 @@ export class DiskFileSystem implements FileSystem {
     keepSpares();
   }
 
+  readonly #noteRefusal = (): void => {
+    if (!this.#refusesNoWait) this.onNoWaitRefused?.();
+    this.#refusesNoWait = true;
+  };
+
   openDirect(path: string): File {
     if (this.#clock !== undefined) this.#direct = DirectReads.open(this.#clock);
     this.#clock = undefined;
     if (this.#direct === undefined) throw new DiskError("no direct reads here", { path });
     const descriptor = attempt("open", path, () => fs.openSync(path, fs.constants.O_DIRECT));
-    return new DiskFile(path, descriptor, this.#direct);
+    // Direct reads need the flag, too. The kernel checks it before it refuses this read for its alignment.
+    if (readCached(descriptor, new Uint8Array(new ArrayBuffer(1)), 1) === undefined) {
+      closeNow(descriptor);
+      this.#noteRefusal();
+      throw new DiskError("no direct reads on this file system", { path });
+    }
+    return new DiskFile(path, descriptor, this.#noteRefusal, this.#direct);
   }
 
   open(path: string, mode: OpenMode): File {
-    return attemptToGrow("open", path, () => new DiskFile(path, openDescriptor(path, mode)));
+    return attemptToGrow(
+      "open",
+      path,
+      () => new DiskFile(path, openDescriptor(path, mode), this.#noteRefusal),
+    );
   }
 
   exists(path: string): boolean {

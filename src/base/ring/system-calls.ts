@@ -10,6 +10,7 @@ export const Errno = {
   EBUSY: 16,
   EINVAL: 22,
   ETIME: 62,
+  EOPNOTSUPP: 95,
   ENOBUFS: 105,
 } as const;
 
