@@ -9,7 +9,7 @@ import { RecordType } from "../../base/record/record.ts";
 import { CommandError } from "../../base/reply-errors.ts";
 import { isWord, keysFit, SYNTAX_ERROR, selectKey } from "../../execution/arguments.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
-import { copyPlan } from "../../store/jobs/copy.ts";
+import { copyPlan, stringCopyPlan } from "../../store/jobs/copy.ts";
 import { valueTypeOf } from "../../store/keyspace/value-types.ts";
 import { keyAt, runJob } from "../shared/long-replies.ts";
 import { findAnyForRead } from "../shared/lookups.ts";
@@ -86,6 +86,11 @@ const copyKey = (context: CommandContext, target: number, database: number): voi
       return;
     }
     const expiry = store.found.expiry;
+    if (!store.strings.isInline && store.strings.length > store.valueBytesMax) {
+      const plan = stringCopyPlan(store.found, keyAt(context, 1), keyAt(context, target));
+      runJob(context, { ...plan, targetSpace: store.databases.spaceOf(database) }).save(expiry);
+      return;
+    }
     const pieces = store.strings.pieces();
     store.database = database;
     store.select(bytes, starts[target]!, ends[target]!);

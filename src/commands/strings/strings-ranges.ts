@@ -141,7 +141,7 @@ function replyRange({ store, reply }: CommandContext, first: number, last: numbe
     store.strings.read(start, end, bytes, 0);
     reply.bulkOwn(bytes);
   } else {
-    reply.bulkPieces(slices(store.strings.pieces(), start, end));
+    reply.bulkPieces(store.strings.longRange(start, end));
   }
 }
 

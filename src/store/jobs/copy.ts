@@ -1,8 +1,9 @@
-/** Copies a large collection to another key: its parts byte for byte under a new version, then its root. */
+/** Copies a large collection or string to another key: its parts byte for byte under a new version, then its own record. */
 
-import { RecordType } from "../../base/record/record.ts";
+import { uint48At } from "../../base/bytes/bytes.ts";
+import { CHUNK_BYTES, RecordType, VERSION_BYTES } from "../../base/record/record.ts";
 import type { RecordView } from "../../lsm/keys/order-key.ts";
-import { partsUnderOtherKey, refuseMoreParts } from "../records/long-keys.ts";
+import { partsUnderOtherKey, refuseLongKey, refuseMoreParts } from "../records/long-keys.ts";
 import { LEAF_BYTES } from "../types/collections/ordered-pages.ts";
 import { PageContent } from "../types/collections/page.ts";
 import { decodeRoot, partCount, partNumberAt } from "../types/collections/root.ts";
@@ -13,6 +14,7 @@ import { StagedParts } from "./staged-parts.ts";
 /** Reading or writing so many bytes counts as the work for one element. */
 export const ELEMENT_BYTES = 64;
 const STRING_RECORD_BYTES = 16 * 1024;
+const ONE_ZERO = Buffer.alloc(1);
 
 /** Returns the work for all bytes of the collection whose record `found` shows, in elements. An estimate. */
 export function bulkOf(found: RecordView): number {
@@ -50,6 +52,44 @@ export function copyPlan(
       );
       yield* parts.flush();
       return { count: root.count, save: (expiry) => parts.publish(value, expiry) };
+    },
+  };
+}
+
+/** Copies a string chunk by chunk, so it may be longer than memory allows for a value. `found` shows the CHUNKED record of `source`. */
+export function stringCopyPlan(
+  found: RecordView,
+  source: Buffer,
+  target: Buffer,
+): JobPlan<Pick<BuiltCollection, "save">> {
+  const value = Buffer.from(found.bytes.subarray(found.valueStart, found.valueEnd));
+  const length = uint48At(value, 0);
+  const sourceVersion = uint48At(value, VERSION_BYTES);
+  refuseLongKey(target.length, length);
+  return {
+    sources: [source],
+    target,
+    size: Math.ceil(length / ELEMENT_BYTES),
+    *steps(job) {
+      const { records } = job.parts;
+      let version = 0;
+      const copyChunk = (index: number): void => {
+        job.select(source);
+        const chunk = records.parts.find(sourceVersion, index);
+        job.selectTarget();
+        if (index === 0) version = records.nextSequence;
+        if (chunk !== undefined)
+          records.parts.write(version, index, chunk.bytes, chunk.valueStart, chunk.valueEnd);
+        // An absent chunk stands for zeros. The first is written all the same, so that no other value gets this version.
+        else if (index === 0) records.parts.write(version, 0, ONE_ZERO, 0, 1);
+        job.stagedVersion = version;
+      };
+      for (let index = 0; index * CHUNK_BYTES < length; index++) yield () => copyChunk(index);
+      const save = (expiry: number): void => {
+        value.writeUIntLE(version, VERSION_BYTES, VERSION_BYTES);
+        job.publish(RecordType.CHUNKED, value, expiry);
+      };
+      return { save };
     },
   };
 }

@@ -141,6 +141,19 @@ export class Job {
     this.select(this.target!, this.targetSpace);
   }
 
+  /** Writes the target's own record, which names the staged parts. REQUIRES: the command's unit is open. */
+  publish(type: number, value: Buffer, expiry: number): void {
+    const { records } = this.parts;
+    this.selectTarget();
+    records.append(type, 0, value, 0, value.length, expiry);
+    // The record hides all other versions of the job.
+    const { stagedVersion } = this;
+    this.stagedVersion = 0;
+    records.addUndo(() => {
+      this.stagedVersion = stagedVersion;
+    });
+  }
+
   /** Waits until the memory that the job is likely to need is free. So many jobs at once take turns instead of failing. */
   *reserve(bytes: number, share = RESERVED_SHARE): Steps {
     if (!this.canWait || bytes <= BYTES_FREE) return;

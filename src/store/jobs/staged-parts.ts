@@ -101,17 +101,9 @@ export class StagedParts implements Outlet {
 
   /** Makes the parts the key's collection. Sets the version in `root`. REQUIRES: all are flushed, and the command's unit is open. */
   publish(root: Buffer, expiry: number): void {
-    const { records } = this.#job.parts;
     root.writeUIntLE(this.#version, VERSION_BYTES, VERSION_BYTES);
     // These parts came from no other replica set.
     root.fill(0, 2 * VERSION_BYTES, 3 * VERSION_BYTES);
-    this.#job.selectTarget();
-    records.append(RecordType.PAGED, 0, root, 0, root.length, expiry);
-    // The root hides all other versions of the job.
-    const { stagedVersion } = this.#job;
-    this.#job.stagedVersion = 0;
-    records.addUndo(() => {
-      this.#job.stagedVersion = stagedVersion;
-    });
+    this.#job.publish(RecordType.PAGED, root, expiry);
   }
 }

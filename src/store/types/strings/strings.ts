@@ -63,13 +63,18 @@ export class Strings {
    */
   pieces(): readonly Buffer[] {
     const length = this.length;
-    if (length <= SYNC_BYTES_MAX) return [this.copy()];
+    return length <= SYNC_BYTES_MAX ? [this.copy()] : this.longRange(0, length);
+  }
+
+  /** As pieces(), for bytes [from, to). Needs memory only for those. */
+  longRange(from: number, to: number): readonly Buffer[] {
+    const length = to - from;
     const { slabs } = this.#store.account;
     const key = this.#records.copySelectedKey();
     if (this.#records.hasWrites) takeLarge(this.#store.account, this.#store.work, length);
     else admitLarge(this.#store, length);
     const isPrepared = !this.#isAtOnce;
-    const fold = this.#fold("pieces", [key], { from: 0, to: length }, () => new PiecesFold(slabs));
+    const fold = this.#fold("pieces", [key], { from, to }, () => new PiecesFold(slabs));
     this.#store.work.own(fold.giveAway(), isPrepared);
     return fold.pieces;
   }
