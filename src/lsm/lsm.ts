@@ -35,6 +35,7 @@ import {
 import { bytesOfSources, type FlushSource, logBytesOf } from "./memtable/flush-source.ts";
 import type { BlockCache } from "./table/block-cache.ts";
 import type { ReadPace } from "./table/read-pace.ts";
+import type { TableMemory } from "./table/table-memory.ts";
 import { FindStatus } from "./table/table-reader.ts";
 import type { OutputOptions } from "./table/table-writer.ts";
 import { TableSweeps } from "./table-sweeps.ts";
@@ -180,7 +181,12 @@ export class Lsm {
     this.debt.isBulkLoading = isLoading;
   }
 
-  get tableMemory(): { limit(bytesMax: number): void } {
+  /** Called after maxmemory has changed. All parts share the one object of tuning. */
+  retune(sizes: Pick<LsmTuning, "levelBaseBytes" | "tableMemoryBytes">): void {
+    Object.assign(this.#tuning, sizes);
+  }
+
+  get tableMemory(): Pick<TableMemory, "bytes" | "bytesMax" | "limit" | "restoreFilter"> {
     return this.#tables.memory;
   }
 

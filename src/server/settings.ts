@@ -18,7 +18,12 @@ const TIMING_DIRECTIVES = [
   "latency-monitor-threshold",
   "latency-tracking",
 ] as const;
-const EVICTION_DIRECTIVES = ["maxmemory-policy", "max-data", "lfu-log-factor"] as const;
+const EVICTION_DIRECTIVES = [
+  "maxmemory",
+  "maxmemory-policy",
+  "max-data",
+  "lfu-log-factor",
+] as const;
 
 export function followSettings(server: SettingsContext, dispatcher: SlowLogThreshold): void {
   const { config } = server;

@@ -38,7 +38,7 @@ import type { ReplicationStart, StoreOptions } from "./store-options.ts";
 import type { StoreParts } from "./store-parts.ts";
 import { applyEntry } from "./types/collections/apply-patch.ts";
 import { LOST_ROOT } from "./types/collections/root.ts";
-import { ownImageBytes, segmentCountOf } from "./upkeep/store-caches.ts";
+import { bucketsFor, ownImageBytes, segmentCountOf } from "./upkeep/store-caches.ts";
 
 export interface RecoverySummary {
   readonly replayedBytes: number;
@@ -59,8 +59,6 @@ export interface OpenedStore {
 
 /** Share of `minFreeDiskBytes` that merges leave free. They may use the rest, since they free space in the end. */
 const SPARE_SHARE = 0.5;
-/** Bytes of arena per bucket of the memtable at its largest. A fifth of the buckets is for clean images. */
-const ARENA_BYTES_PER_BUCKET = 51.2;
 
 export async function openStore(options: OpeningOptions): Promise<OpenedStore> {
   const { fileSystem, directory, clock, slotHash = "crc32" } = options;
@@ -337,16 +335,4 @@ async function takeArena(
     const mayWait = replica !== undefined || bytes > segments.arenas.segmentBytes;
     if (mayWait && segments.flushCount === flushCount) return segments.extend(bytes);
   }
-}
-
-/** Most buckets that segments of these sizes need. A power of two. */
-function bucketsFor(segmentBytes: number, segmentCount: number): number {
-  return powerOfTwo((segmentBytes * segmentCount) / ARENA_BYTES_PER_BUCKET);
-}
-
-/** The smallest power of two that is at least `value`. */
-function powerOfTwo(value: number): number {
-  let power = 1;
-  while (power < value) power *= 2;
-  return power;
 }

@@ -84,6 +84,7 @@ export class ArchivedStore {
     keepMs: Number.POSITIVE_INFINITY,
     logBytesMax: 4096 * KIB,
     bytesPerSecond: 0,
+    pieceBytes: 8 * KIB,
   };
   readonly warnings: string[] = [];
   /** The data from each time on, oldest first. */
@@ -118,16 +119,18 @@ export class ArchivedStore {
     this.#secret = options.secret;
     this.objects = new MemoryObjects(clock, options.objects);
     this.objects.isAway = options.isAway ?? false;
+    const settings = () => this.settings;
     const sender = new Sender({
       objects: this.objects,
       secret: options.secret,
       random: secretBytes,
       fileSystem: disk,
       directory: "/data",
-      pieceBytes: 8 * KIB,
+      get pieceBytes() {
+        return settings().pieceBytes;
+      },
       tryLink: options.hasLinks ? copy : undefined,
     });
-    const settings = () => this.settings;
     const limits = { baseLogBytesMin: 16 * KIB, logFilesMax: options.logFilesMax };
     this.archiver = new Archiver({ sender, clock, logger, settings, ...limits });
   }

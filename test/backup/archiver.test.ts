@@ -39,6 +39,20 @@ function flipByte({ disk }: ArchivedStore, path: string, offset: number): void {
 }
 
 describe("the log", () => {
+  test("objects follow a new size of pieces, and all of them are restored", async () => {
+    const world = await ArchivedStore.open();
+    const counts: number[] = [];
+    for (const kib of [8, 32, 4]) {
+      world.settings.pieceBytes = kib * KIB;
+      const before = world.namesIn("log").length;
+      await world.write(6);
+      await world.archive();
+      counts.push(world.namesIn("log").length - before);
+    }
+    expect(counts).toEqual([2, 1, 6]);
+    await world.expectRestorable();
+  });
+
   test("an empty store is restorable at once, and stays so while it is idle", async () => {
     const world = await ArchivedStore.open();
     await world.pass(30_000, 3);

@@ -53,6 +53,9 @@ const WORK_BYTES = 256 * 1024;
 const SWAPPED_BYTES_MAX = 160 * MIB;
 /** After a change of maxmemory, each cache frees so much at a look. */
 const FOLLOW_BYTES = 8 * MIB;
+/** Tables give way after so many exhausted looks in a row, since the allocator returns garbage only after 100 ms. They keep a share. */
+const EXHAUSTED_LOOKS = 10;
+const TABLES_KEPT_SHARE = 1 / 4;
 
 export type KeeperParts = Pick<
   NodeParts,
@@ -81,6 +84,9 @@ export class MemoryKeeper {
   #looksLeft = 0;
   /** True while the caches and the log shrink to the shares of a new maxmemory. */
   #isFollowing = false;
+  /** The remaining steps that fit the memtable's index to a new maxmemory. */
+  #indexSteps: Iterator<void> | undefined = undefined;
+  #exhaustedLooks = 0;
   #codeKeptUntilMs = 0;
   #compiledDroppedMs = Number.NEGATIVE_INFINITY;
   /** Each wide segment gets one try. */
@@ -126,6 +132,9 @@ export class MemoryKeeper {
         valueBytesMax,
         unitBytesMax: isAlone ? alone : unitBytesMaxOf(alone, segments.arenas.segmentBytes),
       });
+      const { levelBaseBytes, tableMemoryBytes } = plan.tuning;
+      caches.retune({ levelBaseBytes: levelBaseBytes!, tableMemoryBytes: tableMemoryBytes! });
+      this.#indexSteps = caches.shrinkIndex(this.#ownSegmentCount);
       this.#followPlan();
     } else this.#sizeCaches();
   }
@@ -229,12 +238,13 @@ export class MemoryKeeper {
 
   #look(): void {
     const { account } = this.#parts;
-    const { segments, tables, images } = this.#caches;
+    const { segments, images } = this.#caches;
     if (images.isDue) images.trim();
     if (this.#isFollowing) {
       this.#followPlan();
       return;
     }
+    if (this.#indexSteps?.next().done === false) this.wake();
     this.#collect();
     this.#measure();
     // The bytes of a seat may not be resident yet. The margin has room for those of the pool.
@@ -253,9 +263,20 @@ export class MemoryKeeper {
     const isTight = lackingBytes > 0 && count === SEGMENTS_MIN;
     account.spareBytes = this.#roomBelow(1);
     account.isExhausted = !hasMore && headroomBytes < 0;
-    tables.limit(this.#plan.tuning.tableMemoryBytes! / (account.isExhausted ? 4 : 1));
+    this.#limitTables(hasMore ? 0 : -headroomBytes);
     account.setHeadroom(hasMore ? headroomBytes : Number.POSITIVE_INFINITY, isTight);
     if (!hasMore && this.#roomBelow(LOG_MARGINS) < comingBytes) this.#dropCompiled(comingBytes);
+  }
+
+  /** Has filters and indexes give up `lackingBytes` if that lack lasts. Without a lack they get their share, in steps if it is lower. */
+  #limitTables(lackingBytes: number): void {
+    const { tables } = this.#caches;
+    const ownBytes = this.#plan.tuning.tableMemoryBytes!;
+    this.#exhaustedLooks = lackingBytes > 0 ? this.#exhaustedLooks + 1 : 0;
+    if (lackingBytes <= 0 || tables.bytesMax > ownBytes)
+      tables.limit(Math.max(ownBytes, tables.bytes - FOLLOW_BYTES));
+    else if (this.#exhaustedLooks % EXHAUSTED_LOOKS === 0)
+      tables.limit(Math.max(ownBytes * TABLES_KEPT_SHARE, tables.bytes - lackingBytes));
   }
 
   #dropCompiled(comingBytes: number): void {
@@ -303,6 +324,7 @@ export class MemoryKeeper {
     this.#looksLeft = GROWTH_LOOKS;
     if (count < this.#ownSegmentCount && this.#roomBelow(1) - comingBytes > segmentBytes)
       segments.resize(count + 1);
+    void this.#caches.tables.restoreFilter(this.#roomBelow(1) - comingBytes);
     if (this.#roomBelow(CALM_MARGINS) > comingBytes) this.#cacheSize.restore();
   }
 }

@@ -2,6 +2,7 @@
 import type { Archiver } from "../../backup/archiver/archiver.ts";
 import { backupFilesMax } from "../../server/ports/admission.ts";
 import { removeTableLinks } from "../../store/directory/archive-access.ts";
+import { divideMemory } from "./memory-plan.ts";
 import type { NodeParts } from "./node-parts.ts";
 
 /**
@@ -9,7 +10,7 @@ import type { NodeParts } from "./node-parts.ts";
  * The store gets the result's `hold` when it opens.
  */
 export async function openArchiver(parts: NodeParts): Promise<Archiver | undefined> {
-  const { config, clock, directory, plan } = parts;
+  const { config, clock, directory } = parts;
   // They are left by a crash, and keep the space of merged tables.
   removeTableLinks(parts);
   if (config.get("backup-to") === "") return undefined;
@@ -23,7 +24,9 @@ export async function openArchiver(parts: NodeParts): Promise<Archiver | undefin
     objects,
     secret: keyFile === undefined ? undefined : readKeyFile(keyFile),
     directory,
-    pieceBytes: plan.backupPieceBytes,
+    get pieceBytes() {
+      return divideMemory(config).backupPieceBytes;
+    },
   };
   const archiver = new Archiver({
     sender: new WorkerSender(setup, clock, (text) => logger.warn({}, text)),

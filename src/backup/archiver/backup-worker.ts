@@ -20,6 +20,7 @@ const REST_MS = 2000;
 const clock = new SystemClock();
 const memory = new SystemProcessMemory();
 let sender: Sender | undefined;
+let pieceBytes = 0;
 let resting: Timer | undefined;
 
 function answer(message: SenderAnswer): void {
@@ -35,6 +36,9 @@ function start({ objects, ...setup }: BackupWorkerSetup): Sender {
     random: secretBytes,
     fileSystem: new DiskFileSystem(),
     tryLink,
+    get pieceBytes() {
+      return pieceBytes;
+    },
     onPiece: collect,
   });
 }
@@ -55,6 +59,7 @@ async function run({ id, method, values }: SenderCall): Promise<void> {
 }
 
 self.onmessage = (event: MessageEvent<BackupWorkerSetup | SenderCall>) => {
+  pieceBytes = event.data.pieceBytes;
   if ("method" in event.data) void run(event.data);
   else sender = start(event.data);
 };

@@ -35,6 +35,10 @@ export class LogBatchReader {
     this.#buffer = newViews(bytes);
   }
 
+  get bufferBytes(): number {
+    return this.#buffer.bytes.length;
+  }
+
   /** Returns as many frames as the buffer takes, or one longer frame. Throws DiskError if a file is gone. */
   read({ after, lastIndex, places }: WantedFrames): LogBatch {
     const long = places[0] && this.#readLong(places[0], after);

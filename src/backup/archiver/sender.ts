@@ -28,7 +28,7 @@ import { LogBatchReader, type WantedFrames } from "./log-batch.ts";
 import { LongFrame } from "./long-frame.ts";
 
 export interface SenderOptions extends RepositoryOptions, TableFiles {
-  /** The size of a log object and of a table's piece, before compression. A power of two. */
+  /** The size of a log object and of a table's piece, before compression. A power of two. Read for each log object and each base. */
   readonly pieceBytes?: number;
   /** Called after each piece. Its compressed and encrypted copies are garbage then. */
   onPiece?(): void;
@@ -78,7 +78,6 @@ interface BaseUnderWay {
 
 export class Sender {
   readonly #options: SenderOptions;
-  readonly #pieceBytes: number;
   #repository: Repository | undefined = undefined;
   /** Undefined while a call uses it. The call of a stopped archiver may still do so when the next one comes. */
   #reader: LogBatchReader | undefined = undefined;
@@ -90,7 +89,10 @@ export class Sender {
 
   constructor(options: SenderOptions) {
     this.#options = options;
-    this.#pieceBytes = options.pieceBytes ?? PIECE_BYTES_MAX;
+  }
+
+  get #pieceBytes(): number {
+    return this.#options.pieceBytes ?? PIECE_BYTES_MAX;
   }
 
   /** Opens the repository again, or begins it. Throws RepositoryError if the key does not fit. */
@@ -173,6 +175,7 @@ export class Sender {
   /** Sends one log object. */
   async sendFrames(line: LineRef, wanted: WantedFrames, spaces: KnownSpaces): Promise<SentFrames> {
     const repository = await this.#opened();
+    if (this.#reader?.bufferBytes !== this.#pieceBytes) this.#reader = undefined;
     const reader = this.#reader ?? new LogBatchReader(this.#options.fileSystem, this.#pieceBytes);
     this.#reader = undefined;
     try {
@@ -181,7 +184,9 @@ export class Sender {
       const bytes = isLong ? frames.bytes : frames.length;
       if (bytes === 0) return { end, lastMs: 0, bytes, sentBytes: 0 };
       const { link, lastMs, storedBytes } = isLong
-        ? await this.#putLong(line, frames, spaces).finally(() => frames.close())
+        ? await this.#putLong(line, frames, spaces, reader.bufferBytes).finally(() =>
+            frames.close(),
+          )
         : await repository.putLog(line, frames, spaces);
       this.#ownEnds.set(end.index, link);
       this.#options.onPiece?.();
@@ -264,10 +269,15 @@ export class Sender {
     return Promise.try(() => this.#dropBase());
   }
 
-  async #putLong(line: LineRef, frame: LongFrame, spaces: KnownSpaces): Promise<StoredLog> {
+  async #putLong(
+    line: LineRef,
+    frame: LongFrame,
+    spaces: KnownSpaces,
+    pieceBytes: number,
+  ): Promise<StoredLog> {
     const repository = await this.#opened();
     const summary = frame.summarize(spaces);
-    const parts = partsFor(frame.bytes, this.#pieceBytes);
+    const parts = partsFor(frame.bytes, pieceBytes);
     let sentBytes = 0;
     for (let number = 0; number < parts; number++) {
       const part = frame.read(...partBounds(frame.bytes, parts, number));

@@ -9,6 +9,7 @@ export interface BackupWorkerSetup {
   readonly objects: ObjectsOptions;
   readonly secret: string | undefined;
   readonly directory: string;
+  /** Follows maxmemory, so each call carries it. */
   readonly pieceBytes: number;
 }
 
@@ -16,6 +17,7 @@ export interface SenderCall {
   readonly id: number;
   readonly method: keyof Sending;
   readonly values: readonly unknown[];
+  readonly pieceBytes: number;
 }
 
 export type SenderAnswer =
@@ -78,7 +80,8 @@ export class WorkerSender implements Sending {
     if (this.#isClosed) throw new Error("the backup is closed");
     this.#worker ??= this.#start();
     const id = this.#nextId++;
-    this.#worker.postMessage({ id, method, values } satisfies SenderCall);
+    const { pieceBytes } = this.#setup;
+    this.#worker.postMessage({ id, method, values, pieceBytes } satisfies SenderCall);
     const waiter = Promise.withResolvers<unknown>();
     this.#waiters.set(id, waiter);
     return await waiter.promise;

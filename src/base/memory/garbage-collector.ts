@@ -29,9 +29,13 @@ export function collectAll(isPurging = false): void {
   timed(isPurging ? () => Bun.gc(true) : gcAndSweep);
 }
 
+/**
+ * Bun.shrink() is deprecated, but no other call drops code that is in use. A runtime without it gets only the collection.
+ * garbage-collector.test.ts fails if a new runtime keeps the code.
+ */
 export function dropCompiled(): void {
   forced.codeDropCount++;
-  Bun.shrink();
+  (Bun as { shrink?(): void }).shrink?.();
   // Half of the memory is free only after another collection. Heartbeats leave between the two pauses.
   const collectSoon = () => setTimeout(() => collectAll(true), BETWEEN_PAUSES_MS).unref();
   setTimeout(collectSoon, 0).unref();

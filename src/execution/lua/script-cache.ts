@@ -27,7 +27,7 @@ export class ScriptCache {
   readonly #evaluated = new Map<string, Entry>();
   readonly #recent = new Array<Entry | undefined>(1 << RECENT_BITS).fill(undefined);
   readonly #onEvicted: (script: Script) => void;
-  readonly bytesMax: number;
+  bytesMax: number;
   bytes = 0;
 
   constructor(bytesMax: number, onEvicted: (script: Script) => void) {
@@ -66,8 +66,7 @@ export class ScriptCache {
   add(script: Script): void {
     this.bytes += script.source.length + SCRIPT_BYTES;
     if (this.#evaluated.size === EVALUATED_MAX) this.#evict(this.#evaluated);
-    while (this.bytes > this.bytesMax && this.count > 0)
-      this.#evict(this.#evaluated.size > 0 ? this.#evaluated : this.#loaded);
+    this.#trim();
     // equalWords reads one word more.
     const digits = new Int32Array(SHA_BYTES / 4 + 1);
     Buffer.from(digits.buffer).write(script.name);
@@ -90,6 +89,16 @@ export class ScriptCache {
     this.#evaluated.clear();
     this.#recent.fill(undefined);
     this.bytes = 0;
+  }
+
+  resize(bytesMax: number): void {
+    this.bytesMax = bytesMax;
+    this.#trim();
+  }
+
+  #trim(): void {
+    while (this.bytes > this.bytesMax && this.count > 0)
+      this.#evict(this.#evaluated.size > 0 ? this.#evaluated : this.#loaded);
   }
 
   #evict(entries: Map<string, Entry>): void {

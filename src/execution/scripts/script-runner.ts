@@ -48,15 +48,17 @@ export class ScriptRunner implements Scripting {
   constructor(executor: Executor, clock: Clock, config: Config) {
     const engineBytes = () =>
       Math.min(ENGINE_BYTES_MAX, Math.max(ENGINE_BYTES_MIN, config.memoryBytes / 8));
+    const cacheBytes = () => engineBytes() >> 4;
     this.#executor = executor;
     const options = { clock, random: this.#random, memoryBytes: engineBytes(), release: config };
     this.engines = new EnginePool(options);
     config.onChange("maxmemory", () => {
       options.memoryBytes = engineBytes();
       this.engines.clear();
+      this.cache.resize(cacheBytes());
     });
     config.onChange("redis-compatibility", () => this.engines.clear());
-    this.cache = new ScriptCache(engineBytes() >> 4, ({ source }) => this.engines.forget(source));
+    this.cache = new ScriptCache(cacheBytes(), ({ source }) => this.engines.forget(source));
     this.functions = new FunctionLibraries((source) => this.engines.forget(source));
   }
 

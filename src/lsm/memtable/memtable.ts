@@ -114,6 +114,11 @@ export class Memtable implements ImageIndex {
     this.#index.allow(bucketCountMax);
   }
 
+  /** See PositionIndex.shrink(). REQUIRES: no unit is open during a step. */
+  shrinkIndex(bucketCountMax: number): Generator<void> {
+    return this.#index.shrink(bucketCountMax);
+  }
+
   /** Makes room for about `keys` keys, before recovery inserts the first. */
   reserve(keys: number): void {
     this.#index.reserve(keys);

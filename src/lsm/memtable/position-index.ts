@@ -39,6 +39,9 @@ const PAGING_WORDS = 1 << 15;
 export const SWEPT_PER_RECORD = 8;
 /** Share of a pass by which the sweep may lag. */
 const SWEEP_LAG_MAX = 0.5;
+/** Buckets that one step of shrink() passes, and the highest load that it begins a smaller table with. */
+const SHRINK_STEP_BUCKETS = 1 << 16;
+const LOAD_SHRUNK_MAX = 0.65;
 
 /** The records that positions point to. */
 export interface IndexedRecords {
@@ -96,6 +99,26 @@ export class PositionIndex {
   /** Raises the size of the largest table to a power of two. */
   allow(bucketCountMax: number): void {
     this.#bucketCountMax = Math.max(this.#bucketCountMax, bucketCountMax);
+    this.#setEntryCountMax();
+  }
+
+  /** Lowers the size of the largest table to a power of two. Halves a larger table in steps, for as long as its entries fit. */
+  *shrink(bucketCountMax: number): Generator<void> {
+    for (let sweptCount = 0; ; yield) {
+      if (this.#old !== undefined) this.#rehash(SHRINK_STEP_BUCKETS);
+      else if (this.bucketCount <= bucketCountMax || sweptCount > 2 * this.bucketCount) break;
+      else if (this.#entryCount > (this.bucketCount / 2) * LOAD_SHRUNK_MAX) {
+        // A removal counts as a bucket, so a whole pass may take twice their number.
+        this.sweep(SHRINK_STEP_BUCKETS, 0);
+        sweptCount += SHRINK_STEP_BUCKETS;
+      } else {
+        this.#bucketCountMax = this.bucketCount >>> 1;
+        this.#sweepDue >>>= 1;
+        this.#beginRehash();
+        sweptCount = 0;
+      }
+    }
+    this.#bucketCountMax = Math.max(bucketCountMax, this.bucketCount);
     this.#setEntryCountMax();
   }
 

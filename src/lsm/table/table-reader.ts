@@ -128,6 +128,7 @@ export class TableReader implements BlockSource, HeldTable {
   readonly #pace: ReadPace;
   /** Blocks that are being read asynchronously. */
   readonly #loading = new Map<number, Promise<void>>();
+  #isRestoringFilter = false;
   #closed = false;
 
   private constructor(parts: TableParts, options: TableReaderOptions) {
@@ -144,7 +145,10 @@ export class TableReader implements BlockSource, HeldTable {
     this.canDropFilter = isLast || options.dropsFilters === true;
     const { filter, index } = parts.footer;
     if (options.dropsFilters === true) return;
-    if (this.canDropFilter && !this.#memory.hasRoom(filter.bytes + 2 * index.bytes)) return;
+    if (this.canDropFilter && !this.#memory.hasRoom(filter.bytes + 2 * index.bytes)) {
+      this.#memory.addWithoutFilter(this);
+      return;
+    }
     this.#loadFilter();
     this.#loadIndex();
   }
@@ -281,7 +285,28 @@ export class TableReader implements BlockSource, HeldTable {
     if (this.#filter === NO_FILTER && this.#footer.filter.bytes > 0) this.#loadFilter();
   }
 
-  /** Lookups go without it from now on. */
+  get filterBytes(): number {
+    return this.#footer.filter.bytes;
+  }
+
+  async restoreFilter(): Promise<void> {
+    const { offset, bytes } = this.#footer.filter;
+    const section = new Uint8Array(bytes);
+    this.#isRestoringFilter = true;
+    try {
+      await this.#readAsync(section, offset);
+      checkSection("filter", section, this.#footerBytes, { path: this.path, offset });
+      if (!this.#closed) this.#takeFilter(section);
+    } catch (error) {
+      // Lookups are correct without a filter.
+      if (!(error instanceof DiskError || error instanceof CorruptionError)) throw error;
+    } finally {
+      this.#isRestoringFilter = false;
+      if (this.#closed) this.#file.close();
+    }
+  }
+
+  /** Lookups go without it until it is read again. */
   dropFilter(): number {
     const bytes = this.#filter.memoryBytes;
     this.#filter.free();
@@ -304,13 +329,16 @@ export class TableReader implements BlockSource, HeldTable {
     assert(!this.#closed, "a table is closed once");
     this.#closed = true;
     this.#memory.forget(this);
-    this.#file.close();
+    if (!this.#isRestoringFilter) this.#file.close();
     this.#directFile.close();
   }
 
   #loadFilter(): void {
+    this.#takeFilter(this.#readSection("filter"));
+  }
+
+  #takeFilter(bytes: Uint8Array): void {
     const { filter, filterProbes } = this.#footer;
-    const bytes = this.#readSection("filter");
     if (bytes.length % 64 !== 0) {
       throw new CorruptionError("table filter is not whole lines", {
         path: this.path,
@@ -373,8 +401,8 @@ export class TableReader implements BlockSource, HeldTable {
     this.isMissDirect = way === ReadWay.LATER;
     if (way === ReadWay.LATER) return NO_LOCATION;
     const cached = this.#probe(block);
+    if (isLookup) pace.noteProbe(cached !== Cached.ABSENT);
     if (cached === Cached.UNKNOWN) return pace.isAsync ? NO_LOCATION : this.#load(block);
-    if (isLookup) pace.noteProbe(cached === Cached.READ);
     return this.#locations[block]!;
   }
 

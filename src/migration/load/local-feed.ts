@@ -35,7 +35,9 @@ export function commandFilter({ config, store }: ServerContext, obstacles: Obsta
       ...config.renamedCommands.map(({ to }) => to.toLowerCase()),
     ],
     databases: Math.min(Math.max(1, config.get("databases")), DATABASE_COUNT_MAX),
-    valueBytesMax: Math.min(store.valueBytesMax, config.get("proto-max-bulk-len")),
+    get valueBytesMax() {
+      return Math.min(store.valueBytesMax, config.get("proto-max-bulk-len"));
+    },
   };
   return new CommandFilter(limits, obstacles);
 }

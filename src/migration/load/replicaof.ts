@@ -154,7 +154,7 @@ export class Replicaof implements Following {
       filePrefix: SPOOL_PREFIX,
       files: this.#files,
       freeBytesMin: () => FREE_FACTOR * config.get("min-free-disk"),
-      commandBytesMax: commandBytesMax(config),
+      commandBytesMax: () => commandBytesMax(config),
       clock,
       log: { info: (text) => log.info(address, text), warn: (text) => log.warn(address, text) },
     });

@@ -92,7 +92,7 @@ class CommandFile {
     return new CommandCutter({
       offset: this.#before + this.#start,
       database: 0,
-      commandBytesMax,
+      commandBytesMax: () => commandBytesMax,
       warn,
     });
   }

@@ -20,7 +20,7 @@ export interface CutterOptions {
   readonly offset: number;
   readonly database: number;
   /** A longer command is an error. It is held in memory whole. */
-  readonly commandBytesMax?: number;
+  readonly commandBytesMax?: () => number;
   readonly transactionBytesMax?: number;
   warn?(text: string): void;
 }
@@ -102,7 +102,9 @@ const SCRIPTS =
 
 export class CommandCutter {
   readonly #options: CutterOptions;
-  readonly #commandBytesMax: number;
+  readonly #readLimit: () => number;
+  /** As of the last fill(): the limit follows maxmemory. */
+  #commandBytesMax = 0;
   readonly #transactionBytesMax: number;
   readonly #rows = new BatchRows();
   readonly #words = new EncodedCommand();
@@ -134,7 +136,7 @@ export class CommandCutter {
 
   constructor(options: CutterOptions) {
     this.#options = options;
-    this.#commandBytesMax = Math.min(options.commandBytesMax ?? Infinity, COMMAND_BYTES_MAX);
+    this.#readLimit = () => Math.min(options.commandBytesMax?.() ?? Infinity, COMMAND_BYTES_MAX);
     this.#transactionBytesMax = options.transactionBytesMax ?? TRANSACTION_BYTES_MAX;
     this.offset = this.#readOffset = this.#wholeOffset = options.offset;
     this.database = this.#readDatabase = options.database;
@@ -150,6 +152,7 @@ export class CommandCutter {
     if (this.#bytes.length - this.#end < ROOM_BYTES_MIN) this.#changeBuffer();
     const count = read(this.#bytes.subarray(this.#end));
     this.#end += count;
+    this.#commandBytesMax = this.#readLimit();
     return count;
   }
 

@@ -61,7 +61,7 @@ export interface FollowerOptions {
   readonly files: FileSystem;
   /** The link waits while the disk has less room. */
   freeBytesMin(): number;
-  readonly commandBytesMax?: number;
+  readonly commandBytesMax?: () => number;
   readonly silenceMsMax?: number;
   readonly clock: Clock;
   readonly log: { info(text: string): void; warn(text: string): void };

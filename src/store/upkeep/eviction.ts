@@ -11,6 +11,7 @@
  */
 
 import type { EvictionPolicy } from "../../base/eviction-policy.ts";
+import { releasePages } from "../../base/memory/memory-pages.ts";
 import { firstSlotOf, spaceOfSlot } from "../../base/slots/database.ts";
 import { type Ranking, rankOf } from "../../lsm/keys/key-rank.ts";
 import { positionOf, type RecordView, slotOfPosition } from "../../lsm/keys/order-key.ts";
@@ -172,7 +173,12 @@ export class Eviction {
     logFactor,
     decayMinutes,
   }: EvictionSettings): KeyUses | undefined {
-    const { uses } = this.#store;
+    let { uses } = this.#store;
+    if (uses !== undefined && uses.sketch.cells.length !== sketchBytes) {
+      // Shared memory would wait for the collectors of both threads.
+      releasePages(uses.sketch.cells);
+      uses = undefined;
+    }
     if (!this.#hasPolicy) return undefined;
     if (!policy.endsWith("lfu"))
       return uses instanceof RecentUses ? uses : new RecentUses(sketchBytes, this.#second);

@@ -8,6 +8,13 @@ export const SEGMENTS_MIN = 3;
 const SEGMENTS_MAX = 128;
 /** Of the segment pool. */
 const IMAGE_SHARE = 1 / 8;
+/** Bytes of arena per bucket of the memtable at its largest. A fifth of the buckets is for clean images. */
+const ARENA_BYTES_PER_BUCKET = 51.2;
+
+/** Most buckets that segments of these sizes need. A power of two. */
+export function bucketsFor(segmentBytes: number, segmentCount: number): number {
+  return 2 ** Math.ceil(Math.log2((segmentBytes * segmentCount) / ARENA_BYTES_PER_BUCKET));
+}
 
 export function segmentCountOf(poolBytes: number, segmentBytes: number): number {
   return Math.max(SEGMENTS_MIN, Math.min(SEGMENTS_MAX, Math.floor(poolBytes / segmentBytes)));
@@ -26,7 +33,8 @@ export function cachesOf({
   memtable,
   segments,
   options,
-}: Pick<StoreParts, "derived" | "lsm" | "memtable" | "segments" | "options">) {
+  pipeline,
+}: Pick<StoreParts, "derived" | "lsm" | "memtable" | "segments" | "options" | "pipeline">) {
   return {
     blocks: lsm.cache,
     images: memtable.images,
@@ -42,6 +50,13 @@ export function cachesOf({
       | "resize"
       | "writtenBytes"
     >,
+    retune: lsm.retune.bind(lsm),
+    /** Fits the memtable's index to so many segments, once the others have left memory. Each step is short. */
+    *shrinkIndex(segmentCount: number): Generator<void> {
+      const steps = memtable.shrinkIndex(bucketsFor(segments.arenas.segmentBytes, segmentCount));
+      while (segments.residents.length > segmentCount) yield;
+      while (pipeline.hold.isTaken || !steps.next().done) yield;
+    },
     /** Sets the limits of one value and of one unit. */
     limit(limits: Pick<StoreOptions, "unitBytesMax" | "valueBytesMax">): void {
       Object.assign(options, limits);

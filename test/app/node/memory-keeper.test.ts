@@ -1,4 +1,4 @@
-import { expect, test } from "bun:test";
+import { expect, mock, spyOn, test } from "bun:test";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -8,6 +8,8 @@ import { MemoryAccount } from "../../../src/base/memory/memory-account.ts";
 import { SwappedMemory } from "../../../src/base/memory/swapped-memory.ts";
 import { Refusal } from "../../../src/base/reply-errors.ts";
 import { Config } from "../../../src/config/config.ts";
+import { Lsm } from "../../../src/lsm/lsm.ts";
+import type { TableMemory } from "../../../src/lsm/table/table-memory.ts";
 import { openStore } from "../../../src/store/open-store.ts";
 import { memoryStoreOptions } from "../../store/memory-store.ts";
 import { SimulatedClock } from "../../support/simulated-clock.ts";
@@ -211,4 +213,88 @@ test("MemoryKeeper follows a lower maxmemory in steps", async () => {
   expect([blocks.slabBytes / MIB, segments.arenas.count]).toEqual([81, 3]);
   keeper.stop();
   await store.close();
+});
+
+/** A keeper of a process whose size the test sets. Each filter of a table takes 1 MiB. */
+async function keptProcess(limitMib: number, filterCount = 0) {
+  const config = Config.load({ argv: ["--maxmemory", `${limitMib}mb`], environment: {} });
+  const plan = divideMemory(config);
+  const account = new MemoryAccount(limitMib * MIB);
+  const clock = new SimulatedClock(0);
+  const { store, parts } = await openStore({ ...memoryStoreOptions(), ...plan, account });
+  const tables = store.caches.tables as TableMemory;
+  for (let count = 0; count < filterCount; count++) {
+    const table = {
+      ...{ canDropFilter: true, wasRead: false, filterBytes: MIB },
+      dropFilter: () => MIB,
+      dropIndex: () => 0,
+      restoreFilter: async () => tables.addFilter(table, MIB),
+    };
+    tables.addFilter(table, MIB);
+  }
+  let otherMib = 0;
+  const processMemory = {
+    lentBytes: 0,
+    residentBytes: () => otherMib * MIB + tables.bytes,
+    collect: () => undefined,
+    collectYoung: () => undefined,
+    releaseCode: mock(),
+  };
+  const executor = { limitMemory: mock() };
+  const keeper = new MemoryKeeper(
+    { config, plan, account, clock, processMemory, executor } as unknown as KeeperParts,
+    store,
+  );
+  return {
+    ...{ config, store, parts, processMemory, executor },
+    /** Looks `count` times at a process of `mib` besides the filters. Returns the number of filters. */
+    async look(count: number, mib: number) {
+      otherMib = mib;
+      for (let look = 0; look < count; look++) {
+        await store.nextTurn();
+        keeper.wake();
+        clock.advance(10);
+      }
+      return tables.bytes / MIB;
+    },
+    async [Symbol.asyncDispose]() {
+      keeper.stop();
+      await store.close();
+    },
+  };
+}
+
+test("tables give way only to a lack that lasts, by as much as is lacking, and get their filters back", async () => {
+  await using kept = await keptProcess(256, 48);
+  expect(await kept.look(30, 180)).toBe(48);
+  expect(await kept.look(5, 250)).toBe(48);
+  expect(await kept.look(50, 185)).toBe(44);
+  expect(await kept.look(50, 250)).toBe(12);
+  expect(await kept.look(300, 100)).toBe(46);
+});
+
+test("filters, levels, the memtable's index and the Worker follow a lower maxmemory", async () => {
+  using retune = spyOn(Lsm.prototype, "retune");
+  await using kept = await keptProcess(700, 130);
+  kept.parts.memtable.reserve(10_000_000);
+  expect(kept.store.statistics.memory.memtable).toBe(32 * MIB);
+  kept.config.set([["maxmemory", "256mb"]]);
+  expect(await kept.look(12, 20)).toBeGreaterThan(70);
+  expect(await kept.look(150, 20)).toBe(51);
+  expect(kept.store.statistics.memory.memtable).toBe(8 * MIB);
+  expect(retune.mock.lastCall![0].levelBaseBytes).toBe(256 * MIB);
+  expect(kept.executor.limitMemory.mock.calls).toEqual([[256 * MIB]]);
+});
+
+test("the log gives way to the memory of a child process", async () => {
+  await using kept = await keptProcess(256);
+  kept.processMemory.lentBytes = 140 * MIB;
+  await kept.look(20, 100);
+  expect(kept.store.caches.segments.arenas.count).toBe(3);
+});
+
+test("a full process releases the runtime's machine code, once in two seconds", async () => {
+  await using kept = await keptProcess(256);
+  await kept.look(300, 240);
+  expect(kept.processMemory.releaseCode).toHaveBeenCalledTimes(2);
 });

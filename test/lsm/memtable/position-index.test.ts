@@ -148,3 +148,24 @@ test("PositionIndex counts new entries that probe over stale ones which a rehash
   while (!keys.index.isFull) keys.put(++last);
   expect(last - 500).toBe(capacity);
 });
+
+test.each([
+  [5000, 1 << 15],
+  [60_000, 1 << 17],
+])(
+  "PositionIndex.shrink with %d live entries ends at %d buckets, and loses none",
+  (liveCount, expected) => {
+    const keys = new Keys(1 << 19);
+    let last = 0;
+    while (last < 200_000) keys.put(++last);
+    keys.staleBelow = last - liveCount;
+    keys.looks = 0;
+    for (const _ of keys.index.shrink(1 << 15)) {
+      expect(keys.looks).toBeLessThan(70_000);
+      for (let count = 0; count < 100; count++) keys.put(++last);
+      expect(keys.count(keys.staleBelow, last)).toBe(last - keys.staleBelow + 1);
+      keys.looks = 0;
+    }
+    expect([keys.index.bucketCount, keys.index.bucketCountMax]).toEqual([expected, expected]);
+  },
+);

@@ -126,7 +126,7 @@ test("a damaged stream gives the commands before the damage, and never another k
     fc.property(fc.array(change, { minLength: 1, maxLength: 3 }), pieces, (changes, lengths) => {
       const bytes = Buffer.from(whole);
       for (const [at, character] of changes) bytes.write(character, at, "latin1");
-      const { cutter, batches, error } = cut(bytes, lengths, { commandBytesMax: 500 });
+      const { cutter, batches, error } = cut(bytes, lengths, { commandBytesMax: () => 500 });
       if (error !== undefined) expect(error).toBeInstanceOf(CommandStreamError);
       else expect(cutter.offset + cutter.heldBytes).toBe(START.offset + bytes.length);
       const intact = cut(whole.subarray(0, Math.min(...changes.map(([at]) => at)))).batches;
@@ -179,7 +179,7 @@ test("an open transaction and a torn command are held back, and annotations are 
 });
 
 test("a command beyond the limit is refused before it has arrived", () => {
-  const { error } = cut(Buffer.from("*1\r\n$999999\r\n"), [99], { commandBytesMax: 1000 });
+  const { error } = cut(Buffer.from("*1\r\n$999999\r\n"), [99], { commandBytesMax: () => 1000 });
   expect(`${error}`).toEndWith("a command of more than 1000 bytes at offset 1000");
 });
 
@@ -188,4 +188,12 @@ test("times to live and scripts get one warning each", () => {
   expect(warningsOf(["SET", "ex", "px", "PXAT", "1"], ["PEXPIREAT", "k", "1"])).toEqual([]);
   expect(warningsOf(["SET", "k", "v", "NX", "px", "1"], ["EXPIRE", "k", "1"])).toHaveLength(1);
   expect(warningsOf(["EVAL", "", "0"], ["EVALSHA", "a", "0"])[0]).toContain("sends scripts");
+});
+
+test("a running cutter follows a raised limit", () => {
+  let limit = 100;
+  const { cutter } = cut(encode([["SET", "k", "v"]]), [99], { commandBytesMax: () => limit });
+  limit = 1000;
+  cutter.fill((into) => encode([["SET", "k", "v".repeat(500)]]).copy(into));
+  expect(cutter.next()?.count).toBe(1);
 });
