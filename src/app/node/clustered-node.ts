@@ -35,6 +35,7 @@ import { watchBackup } from "./backup-watch.ts";
 import { announcedSentinelPort, type NodeSettings, preferenceOf } from "./cluster-settings.ts";
 import { FullDiskHandover } from "./full-disk.ts";
 import { MemoryKeeper } from "./memory-keeper.ts";
+import { divideMemory } from "./memory-plan.ts";
 import { type NodeParts, type RunningNode, serverOptions, storeOptions } from "./node-parts.ts";
 import { openArchiver } from "./open-archiver.ts";
 import { inspectOwnData } from "./own-data.ts";
@@ -161,7 +162,7 @@ export class ClusteredNode implements RunningNode {
   }
 
   async #start(settings: NodeSettings, coordinator: Coordinator): Promise<void> {
-    const { clock, config, fileSystem, directory, host, plan, random, onFatal } = this.#parts;
+    const { clock, config, fileSystem, directory, host, random, onFatal } = this.#parts;
     const { shape, replication, announced } = settings;
     if (config.get("replicaof") !== undefined)
       throw new StartupError(
@@ -196,7 +197,7 @@ export class ClusteredNode implements RunningNode {
         onCommitted: () => this.#server?.onCommitted(),
       },
       archive: archiver && this.#setBackup(archiver),
-      retainBytesMax: plan.segmentPoolBytes * RETAINED_POOLS,
+      retainBytesMax: () => divideMemory(config).segmentPoolBytes * RETAINED_POOLS,
       address: { ...announced, version: DKV_VERSION },
       place: { zone: config.get("availability-zone"), machine: config.get("cluster-machine") },
       spreadWaitMs: () => config.get("cluster-spread-wait"),

@@ -31,7 +31,9 @@ interface Listener {
 export class StoreLog implements ReplicatedLog {
   readonly #replicated: ReplicatedStore;
   readonly #clock: Clock;
-  readonly #retainBytesMax: number;
+  readonly #replication: StoreLogOptions["replication"];
+  /** As of the last retain(): the limit follows maxmemory. */
+  #retainBytesMax: number;
   readonly #onFatal: (error: Error) => void;
   /** True with appendfsync always: members sync frames before they acknowledge them. */
   readonly #isSynced: boolean;
@@ -47,6 +49,7 @@ export class StoreLog implements ReplicatedLog {
     this.#replicated = replicated;
     this.#listener = listener;
     this.#clock = options.clock;
+    this.#replication = options.replication;
     this.#retainBytesMax = options.replication.retainBytesMax;
     this.#isSynced = options.syncPolicy === "always";
     this.#onFatal = (error) => options.onFatal(error);
@@ -184,7 +187,9 @@ export class StoreLog implements ReplicatedLog {
   }
 
   retain(first: number): void {
-    if (first === this.#retainFrom) return;
+    const { retainBytesMax } = this.#replication;
+    if (first === this.#retainFrom && retainBytesMax === this.#retainBytesMax) return;
+    this.#retainBytesMax = retainBytesMax;
     this.#retainFrom = first;
     // With other policies members do not sync, or it is not known whether they have. Frames may call only synced data
     // durable.

@@ -116,7 +116,7 @@ export interface ClusterNodeOptions {
     "fileSystem" | "directory" | "clock" | "random" | "replication"
   >;
   /** The most bytes of log that are kept for other nodes. */
-  readonly retainBytesMax: number;
+  retainBytesMax(): number;
   readonly shape: SetShape;
   /** Set if the directory is a founder (founder.ts). */
   readonly founderLog?: FounderLog | undefined;
@@ -291,7 +291,12 @@ export class ClusterNode {
       segmentBytes: joined.segmentBytes,
       unitBytesMax: unitBytesMaxOf(options.store.unitBytesMax ?? 0, joined.segmentBytes),
       marksFrom: joined.file.state.marksFrom ?? Number.POSITIVE_INFINITY,
-      replication: { commitIndex: 0, retainBytesMax: options.retainBytesMax },
+      replication: {
+        commitIndex: 0,
+        get retainBytesMax() {
+          return options.retainBytesMax();
+        },
+      },
     });
     // Recovery has synced everything that the last process had left unsynced.
     if (joined.file.state.isExposed !== isExposed) await joined.file.setExposed(isExposed);

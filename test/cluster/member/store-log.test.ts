@@ -42,6 +42,7 @@ function open(
   syncPolicy: SyncPolicy,
   executor = new InlineExecutor(fileSystem),
   clock = new SimulatedClock(START_MS, true),
+  replication = { commitIndex: 0, retainBytesMax: KIB * KIB },
 ): Promise<StoreLog> {
   return StoreLog.open({
     ...{ fileSystem, directory: "/data", clock },
@@ -58,7 +59,7 @@ function open(
     onCommitted: () => undefined,
     openIndexes,
     onRecovering: () => undefined,
-    replication: { commitIndex: 0, retainBytesMax: KIB * KIB },
+    replication,
     openStore,
   });
 }
@@ -83,6 +84,23 @@ async function write(log: StoreLog, at: number): Promise<void> {
   log.closeFrame();
   void log.commit(log.standing.last);
 }
+
+test("the log that is kept for a node follows a lower limit", async () => {
+  const replication = { commitIndex: 0, retainBytesMax: 64 * KIB * KIB };
+  const log = await open(newDisk(), "always", undefined, undefined, replication);
+  await lead(log);
+  const firstAfterWrites = async () => {
+    log.retain(1);
+    for (let at = 0; at * VALUE_BYTES < KIB * KIB; at++) {
+      await write(log, at);
+      await settle();
+    }
+    return log.standing.firstRetained;
+  };
+  expect(await firstAfterWrites()).toBe(1);
+  replication.retainBytesMax = 0;
+  expect(await firstAfterWrites()).toBeGreaterThan(1);
+});
 
 test("a writer that steps down calls durable only what its own disk has synced", async () => {
   const fileSystem = newDisk();

@@ -69,7 +69,7 @@ const node: ClusterNode = await ClusterNode.start({
     ...{ minFreeDiskBytes: () => 0, account: new MemoryAccount(8 * MIB) },
     ...{ onFatal, onCommitted: release, openIndexes, onRecovering: () => undefined },
   },
-  retainBytesMax: Number(retainBytes),
+  retainBytesMax: () => Number(retainBytes),
   shape: { initialSets: 1, replicationFactor: 3, writeQuorum: 2 },
   replication: DEFAULT_REPLICATION_OPTIONS,
   address: { host: address.host, port: 1, peerPort: address.port, hostname: "", version: "1" },

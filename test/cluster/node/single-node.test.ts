@@ -31,7 +31,7 @@ function serveOnce({ world, fileSystem, mode, coordinator = world.connect() }: S
     ClusterNode.start({
       ...{ coordinator, fileSystem, clock, logger, store, directory: store.directory },
       random: (count) => world.random.bytes(count),
-      retainBytesMax: store.segmentPoolBytes,
+      retainBytesMax: () => store.segmentPoolBytes,
       shape: { mode, initialSets: 1, replicationFactor: 1, writeQuorum: 1 },
       founderLog: world.settled(inspectOwnData(store, mode)),
       replication: DEFAULT_REPLICATION_OPTIONS,

@@ -143,7 +143,8 @@ export class ClusterServer {
     });
     this.coordinator = coordinator;
     this.#node = await ClusterNode.start({
-      ...{ coordinator, fileSystem, clock, logger, shape, replication, retainBytesMax },
+      ...{ coordinator, fileSystem, clock, logger, shape, replication },
+      retainBytesMax: () => retainBytesMax,
       ...{ directory: DIRECTORY, bootId, store: { ...this.#storeOptions(), slotHash } },
       address: { host: name, port: 1, peerPort: 1, hostname: "", version },
       random: (count) => random.bytes(count),

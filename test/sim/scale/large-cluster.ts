@@ -175,7 +175,7 @@ export class LargeCluster {
       logger: new TraceLogger(ignore),
       shape: { initialSets: this.#initialSets, replicationFactor: COPIES, writeQuorum: 2 },
       replication: REPLICATION,
-      retainBytesMax: Number.MAX_SAFE_INTEGER,
+      retainBytesMax: () => Number.MAX_SAFE_INTEGER,
       bootId: bootIdOf(number, life.process.powerLossCount),
       place: { zone: machine.zone, machine: name },
       store: storeOptions(life),
