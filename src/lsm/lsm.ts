@@ -384,7 +384,7 @@ export class Lsm {
         this.#flushEdit(current, result, { knownDeltas, flushedSequence }),
       );
       this.#flushCount++;
-      this.#burst.noteFlush(result.tables);
+      this.#burst.noteFlush(result.tables, result.replacedBytes);
       this.debt.noteFlush(logBytesOf(sources), result.bytesWritten);
       this.#flushBytesWritten += result.bytesWritten;
       return true;
@@ -437,7 +437,7 @@ export class Lsm {
    * Cheap: call it every second or so. `roomBytes`: by how much the tables may grow.
    */
   maintain(space: Space = "busy", roomBytes = 0): void {
-    this.#burst.look(space === "busy" ? roomBytes : 0);
+    this.#burst.look(space === "busy" ? roomBytes : 0, this.#tables.state.levels);
     this.#compactor.maintain(space);
     this.#surveyFarParts();
   }

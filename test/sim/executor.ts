@@ -2,7 +2,9 @@
  * Storage jobs in virtual time: production's job runner, one step after the other while events go on in between, as
  * the Worker would do them. What its reads and syncs take delays its next step, not the event loop.
  */
+
 import type { FileSystem } from "../../src/base/disk/file-system.ts";
+import { ExecutorPool } from "../../src/lsm/worker/executor-pool.ts";
 import { InlineExecutor, type StorageExecutor } from "../../src/lsm/worker/storage-executor.ts";
 import type { StorageJob, StorageResult } from "../../src/lsm/worker/storage-job.ts";
 import type { DiskHost } from "./disk.ts";
@@ -60,4 +62,15 @@ export class SimExecutor implements StorageExecutor, DiskHost {
       if (this.#inner.step()) this.#plan();
     });
   }
+}
+
+/** Production's pool over simulated threads. */
+export function simulatedPool(life: Life, stepMicros: number, workers: number): ExecutorPool {
+  return new ExecutorPool({
+    first: new SimExecutor(life, stepMicros),
+    memoryBytes: 0,
+    countFor: () => workers,
+    start: () => Promise.resolve(new SimExecutor(life, stepMicros)),
+    onStartFailed: (error) => life.exit(error),
+  });
 }

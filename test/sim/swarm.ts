@@ -43,6 +43,8 @@ export interface StoreShape {
   readonly targetTableBytes: number;
   readonly levelBaseBytes: number;
   readonly level0Trigger: number;
+  /** Storage threads; one if absent. */
+  readonly workers?: number;
   readonly manifestBytes: number;
   /** Reads of blocks that are not cached always wait. */
   readonly forceAsync: boolean;

@@ -50,12 +50,39 @@ const HIDDEN_SHARE = 0.25;
  * is what writers and a store that closes may have to wait for.
  */
 const JOB_TABLES = 16;
+/** The most that a merge of level 0 takes. Partitions keep most far smaller, but not if few slots have all keys. */
+const LEVEL0_JOB_TABLES = 64;
+const LOWER_SHARE_MAX = 0.75;
 
 export function pick(input: PickerInput): CompactionPick | undefined {
   const base = baseLevel(input.levels, input.tuning);
   const level0 = pickLevel0(input, base);
   const ratioMin = level0 === undefined ? 0 : level0Ratio(input, level0);
-  return pickBySize(input, base, ratioMin) ?? level0 ?? pickGarbage(input, base) ?? pickDead(input);
+  const job =
+    pickBySize(input, base, ratioMin) ?? level0 ?? pickGarbage(input, base) ?? pickDead(input);
+  return job && bounded(input, job);
+}
+
+/**
+ * Returns the job, or the first step towards a merge of level 0 that is too large. That step takes only the oldest tables. If too
+ * much is below them, they go into the empty level above it. Level 1 has no such level, and is made smaller first.
+ */
+function bounded(input: PickerInput, job: CompactionPick): CompactionPick | undefined {
+  const { level, reason } = job;
+  const bytesMax = LEVEL0_JOB_TABLES * input.tuning.targetTableBytes;
+  if (level > 0 || job.outputLevel === 0 || totalBytes(inputsOf(job)) <= bytesMax) return job;
+  const isAbove = totalBytes(job.lower) > bytesMax * LOWER_SHARE_MAX;
+  const outputLevel = isAbove ? job.outputLevel - 1 : job.outputLevel;
+  if (outputLevel === 0) return pickDown(input, 1, (table) => job.lower.includes(table));
+  let leftBytes = bytesMax - (isAbove ? 0 : totalBytes(job.lower));
+  const upper: TableMeta[] = [];
+  for (const table of job.upper.toReversed()) {
+    leftBytes -= table.bytes;
+    if (leftBytes < 0 && upper.length > 0) break;
+    upper.unshift(table);
+  }
+  const lower = spanned(input.levels[outputLevel]!, upper);
+  return compaction(input, { reason, level, outputLevel, upper, lower });
 }
 
 /** The size of a group of level 0 beside the tables below it. Depth beyond the limit counts too, since it slows reads. */
@@ -335,7 +362,10 @@ export function pickDown(
     const upper = group.sort((a, b) => b.maxSequence - a.maxSequence);
     const lower = spanned(levels[outputLevel]!, upper);
     if (![...upper, ...lower].some(input.isBlocked))
-      return compaction(input, { reason: "whole", level, outputLevel, upper, lower });
+      return bounded(
+        input,
+        compaction(input, { reason: "whole", level, outputLevel, upper, lower }),
+      );
   }
   return undefined;
 }
@@ -351,7 +381,7 @@ export function pickWhole(input: PickerInput): CompactionPick | undefined {
     const upper = firstWithin(bytesMax, levels[level]!, levels[outputLevel]!);
     const lower = spanned(levels[outputLevel]!, upper);
     if ([...upper, ...lower].some(input.isBlocked)) return undefined;
-    return compaction(input, { reason: "whole", level, outputLevel, upper, lower });
+    return bounded(input, compaction(input, { reason: "whole", level, outputLevel, upper, lower }));
   }
   return undefined;
 }

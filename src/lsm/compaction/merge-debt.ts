@@ -30,6 +30,8 @@ export class MergeDebt {
   readonly #burst: WriteBurst;
   /** The depth of level 0 that slows no writer. It shrinks with the depth once a bulk load or a burst has ended. */
   #bulkDepth: number;
+  /** The same for the pending bytes. */
+  #bulkBytes = 0;
   #pendingBytes = 0;
   #amplification = 1;
   /** Input of each running merge between two levels, and of all that have ended. */
@@ -49,11 +51,14 @@ export class MergeDebt {
 
   /** Called after the tables or the burst have changed. */
   update(levels: VersionState["levels"]): void {
-    const { depth, pickerTuning } = this.#burst;
+    const { depth, pickerTuning, plannedBytes } = this.#burst;
     this.level0Depth = level0Depth(levels[0]!);
     const allowed = Math.max(this.isBulkLoading ? BULK_DEPTH_MAX : 0, BURST_DEPTH * depth);
     this.#bulkDepth = Math.min(Math.max(allowed, this.#bulkDepth), this.level0Depth);
-    this.#pendingBytes = pendingBytes(levels, pickerTuning);
+    // Many gigabytes in level 0 count as they come, or the debt would jump when they are due.
+    const { level0Trigger } = plannedBytes > 0 ? this.#tuning : pickerTuning;
+    this.#pendingBytes = pendingBytes(levels, { ...pickerTuning, level0Trigger });
+    this.#bulkBytes = Math.min(Math.max(plannedBytes, this.#bulkBytes), this.#pendingBytes);
     this.#amplification = amplification(levels, pickerTuning);
   }
 
@@ -105,7 +110,9 @@ export class MergeDebt {
   get pressure(): number {
     const { level0SlowDepth, level0FullDepth, pendingSlowBytes, pendingFullBytes } = this.#tuning;
     const depth = this.level0Depth - this.#bulkDepth;
-    const bytes = this.pendingBytes / Math.max(1, this.#amplification / AMPLIFICATION_PLAIN);
+    const bytes =
+      (this.pendingBytes - this.#bulkBytes) /
+      Math.max(1, this.#amplification / AMPLIFICATION_PLAIN);
     return Math.max(
       0,
       (depth - level0SlowDepth) /

@@ -3,12 +3,16 @@
  * where flat ones would rewrite it five times. In exchange each lookup asks more filters, and old values keep their space longer.
  *
  *     credit += flushed bytes − LOOKUP_BYTES × lookups        a burst lasts while the credit is high and the disk has room
+ *
+ * New keys leave no old values. For them level 0 grows with the levels below it, so that the merges for each byte stay the same.
  */
+
 import { SLOT_COUNT } from "../../base/slots/slot.ts";
 import { positionOf } from "../keys/order-key.ts";
 import { type TableMeta, totalBytes } from "../manifest/version-edit.ts";
 import { DEFAULT_TUNING, type LsmTuning, TUNING_BOUNDS } from "../tuning.ts";
-import type { PickerTuning } from "./compaction-pick.ts";
+import type { PickerInput, PickerTuning } from "./compaction-pick.ts";
+import { baseLevel, levelBytes } from "./level-shape.ts";
 
 /** A lookup in a deep level 0 costs about as much more as the merges of so many flushed bytes cost less. */
 const LOOKUP_BYTES = 400;
@@ -21,7 +25,13 @@ const ROOM_MIN = 6;
 const DEPTH_MAX = 64;
 /** With them, all filters of a deep level 0 together err about as often as those of a flat one. */
 const MORE_FILTER_BITS = 6;
-const PARTITIONS_MAX = 16;
+/** Share of the lower levels that level 0 gathers of new keys, and the most flushes for that. */
+const NEW_SHARE = 0.5;
+const NEW_DEPTH_MAX = 24;
+const PARTITIONS_MAX = 64;
+/** A partition has about so many tables' worth of level 0 and the base level, and at least this share of a table from each flush. */
+const PARTITION_TABLES = 16;
+const PARTITION_SHARE_MIN = 1 / 16;
 
 export class WriteBurst {
   /** Since the last look(). Hot. */
@@ -32,6 +42,11 @@ export class WriteBurst {
   #creditBytes = 0;
   /** Mean of the recent flushes. */
   #flushBytes = 0;
+  #replacedBytes = 0;
+  /** Bytes that level 0 gathers beyond `burstBytes`. */
+  #moreBytes = 0;
+  /** Bytes that the merges of all of level 0 will read. */
+  #roundBytes = 0;
 
   constructor(tuning: LsmTuning) {
     this.#tuning = tuning;
@@ -44,8 +59,16 @@ export class WriteBurst {
       ...tuning,
       level0Trigger: Math.max(tuning.level0Trigger, this.depth),
       level0DepthMax: Math.max(tuning.level0DepthMax, this.depth),
-      levelBaseBytes: Math.max(tuning.levelBaseBytes, BASE_LEVEL * tuning.burstBytes),
+      levelBaseBytes: Math.max(
+        tuning.levelBaseBytes,
+        BASE_LEVEL * (tuning.burstBytes + this.#moreBytes),
+      ),
     };
+  }
+
+  /** Pending bytes that come of the growth of level 0 and the base level, and so are no sign of slow merges. */
+  get plannedBytes(): number {
+    return 2 * BASE_LEVEL * this.#moreBytes;
   }
 
   /** Even small flushes are cut at the partitions, so that no merge takes the whole base level. */
@@ -54,12 +77,14 @@ export class WriteBurst {
     return Array.from({ length }, (_, at) => positionOf((at * SLOT_COUNT) / length, 0)).slice(1);
   }
 
-  /** Large flushes have more partitions, of at least half a table each, so that a merge of level 0 takes only seconds. */
+  /** The partitions grow in number with level 0 and the base level, so that the merge of one takes only seconds. */
   flushPartitions(inputBytes: number): number {
     const { partitions, targetTableBytes } = this.#tuning;
-    const partBytes = Math.max(targetTableBytes, DEFAULT_TUNING.targetTableBytes) / 2;
-    const fitting = 2 ** Math.floor(Math.log2((this.#flushBytes || inputBytes) / partBytes));
-    return Math.max(partitions, Math.min(PARTITIONS_MAX, fitting));
+    const tableBytes = Math.max(targetTableBytes, DEFAULT_TUNING.targetTableBytes);
+    const flushBytes = this.#flushBytes || inputBytes;
+    const wanted = Math.max(2 * flushBytes, (2 * this.#roundBytes) / PARTITION_TABLES) / tableBytes;
+    const count = Math.min(wanted, flushBytes / (tableBytes * PARTITION_SHARE_MIN), PARTITIONS_MAX);
+    return Math.max(partitions, 2 ** Math.floor(Math.log2(count)));
   }
 
   get flushFilterBits(): number {
@@ -68,22 +93,36 @@ export class WriteBurst {
   }
 
   /** A flush looks each of its keys up. */
-  noteFlush(tables: readonly TableMeta[]): void {
+  noteFlush(tables: readonly TableMeta[], replacedBytes: number): void {
     const bytes = totalBytes(tables);
     this.#creditBytes += bytes;
-    this.#flushBytes += (bytes - this.#flushBytes) / (this.#flushBytes === 0 ? 1 : 8);
+    const weight = this.#flushBytes === 0 ? 1 : 1 / 8;
+    this.#flushBytes += (bytes - this.#flushBytes) * weight;
+    this.#replacedBytes += (replacedBytes - this.#replacedBytes) * weight;
     for (const { recordCount } of tables) this.lookupCount += recordCount;
   }
 
   /** Called once a second. `roomBytes`: by how much the tables may grow; 0 if writers rest. */
-  look(roomBytes: number): void {
+  look(roomBytes: number, levels: PickerInput["levels"]): void {
     const { burstBytes } = this.#tuning;
     const leastBytes = CREDIT_MIN * burstBytes;
     const mostBytes = roomBytes < ROOM_MIN * burstBytes ? 0 : 2 * leastBytes;
     const creditBytes = this.#creditBytes - LOOKUP_BYTES * this.lookupCount;
     this.#creditBytes = Math.max(0, Math.min(mostBytes, creditBytes));
     this.lookupCount = 0;
-    const depth = Math.min(DEPTH_MAX, Math.floor(burstBytes / this.#flushBytes));
-    this.depth = this.#creditBytes > leastBytes ? depth : 0;
+    const isBurst = this.#creditBytes > leastBytes;
+    const gatheredBytes = isBurst ? this.#gatheredBytes(levels) : 0;
+    this.#moreBytes = Math.max(0, gatheredBytes - burstBytes);
+    this.depth = isBurst ? Math.min(DEPTH_MAX, Math.floor(gatheredBytes / this.#flushBytes)) : 0;
+    const base = levels[baseLevel(levels, this.pickerTuning)]!;
+    this.#roundBytes = Math.max(gatheredBytes, levelBytes(levels[0]!)) + levelBytes(base);
+  }
+
+  /** Beyond `burstBytes`, level 0 keeps at most that much of old values from being freed. */
+  #gatheredBytes(levels: PickerInput["levels"]): number {
+    const { burstBytes } = this.#tuning;
+    const lowerBytes = levels.slice(1).reduce((sum, tables) => sum + levelBytes(tables), 0);
+    const depth = Math.min(NEW_DEPTH_MAX, burstBytes / this.#replacedBytes);
+    return Math.max(burstBytes, Math.min(NEW_SHARE * lowerBytes, depth * this.#flushBytes));
   }
 }

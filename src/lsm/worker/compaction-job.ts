@@ -22,7 +22,7 @@ import type { RecordIterator } from "../keys/iterator.ts";
 import { MergingIterator } from "../keys/merging-iterator.ts";
 import { positionOf, type RecordView } from "../keys/order-key.ts";
 import { hiddenBelow } from "../manifest/range-deletions.ts";
-import type { TableMeta } from "../manifest/version-edit.ts";
+import { spanOf, type TableMeta } from "../manifest/version-edit.ts";
 import { OwnerNames } from "../table/far-part-list.ts";
 import { ReplacedBytes } from "../table/replaced-bytes.ts";
 import type { TableReader } from "../table/table-reader.ts";
@@ -102,7 +102,8 @@ function* merge(
     ),
   );
   const newerCount = job.newer.length;
-  const [start, end] = newerCount === 0 ? [0, Number.POSITIVE_INFINITY] : spanOf(job.runs.flat());
+  const { minPosition, maxPosition: end } = spanOf(job.runs.flat());
+  const start = newerCount === 0 ? 0 : minPosition;
   const hidden = hiddenBelow(job.rangeDeletions);
   const chunks = new ChunkFilter();
   const below = new RangeCursor(job.below);
@@ -137,12 +138,6 @@ function* merge(
   }
   return kept;
 }
-
-/** The first and the last position of some tables. */
-const spanOf = (tables: readonly TableMeta[]): [start: number, end: number] => [
-  Math.min(...tables.map((table) => table.minPosition)),
-  Math.max(...tables.map((table) => table.maxPosition)),
-];
 
 /** Answers for ascending records whether one of some tables could hold their key. */
 class RangeCursor {

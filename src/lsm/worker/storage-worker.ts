@@ -1,5 +1,5 @@
 /**
- * The storage thread: a Worker that runs storage jobs against the real disk. Says "ready" once, then answers
+ * A storage thread: a Worker that runs storage jobs against the real disk. Says "ready" once, then answers
  * jobs; between two steps of a long job it looks at its messages, so a flush never waits for a merge.
  */
 import { SystemClock, type Timer } from "../../base/clock.ts";

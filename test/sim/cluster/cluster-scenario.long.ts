@@ -4,8 +4,10 @@
  *
  * DKV_TEST_SIM_SEEDS: seeds of the clean run; the plain mode gets an eighth as many. DKV_TEST_SIM_SEED: the first of them.
  */
+
 import { describe, expect, spyOn, test } from "bun:test";
 import { HeldUnit } from "../../../src/execution/held-unit.ts";
+import { RunningJobs } from "../../../src/lsm/compaction/running-jobs.ts";
 import { PeerSession } from "../../../src/server/peers/peer-session.ts";
 import { PatchCounts } from "../../support/patch-counts.ts";
 import {
@@ -60,6 +62,34 @@ test(
     // Every change of the workload changes what a seed does, so the first seed with a checkpoint counts.
     const seeds = Array.from({ length: CHECKPOINT_SEEDS_MAX }, (_, at) => FIRST_SEED + at);
     expect(seeds.some((seed) => scenario.run(seed).counts?.get("checkpoints"))).toBe(true);
+  },
+  TIMEOUT_MS,
+);
+
+test(
+  "a cluster does so while merges run side by side",
+  () => {
+    const scenario = clusterScenario(undefined, "sharded", (swarm) => ({
+      ...swarm,
+      store: {
+        ...swarm.store,
+        workers: 8,
+        segmentBytes: 65_536,
+        targetTableBytes: 2048,
+        levelBaseBytes: 8192,
+        level0Trigger: 1,
+      },
+      clients: { ...swarm.clients, valueBytes: 2000 },
+    }));
+    const picks = spyOn(RunningJobs.prototype, "pickBeside");
+    const isEnough = () => picks.mock.results.filter(({ value }) => value).length >= SEEDS;
+    try {
+      for (let seed = FIRST_SEED; seed < FIRST_SEED + SEEDS && !isEnough(); seed++)
+        scenario.run(seed);
+      expect(isEnough()).toBe(true);
+    } finally {
+      picks.mockRestore();
+    }
   },
   TIMEOUT_MS,
 );

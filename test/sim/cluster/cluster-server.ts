@@ -38,7 +38,7 @@ import { Server } from "../../../src/server/server.ts";
 import type { SyncPolicy } from "../../../src/store/log/commit-pipeline.ts";
 import type { Store } from "../../../src/store/store.ts";
 import { openStore } from "../../support/store-parts.ts";
-import { SimExecutor } from "../executor.ts";
+import { simulatedPool } from "../executor.ts";
 import type { Life } from "../process.ts";
 import type { StoreShape } from "../swarm.ts";
 import { listenOn } from "./client-port.ts";
@@ -410,11 +410,11 @@ export class ClusterServer {
   #storeOptions(): ClusterNodeOptions["store"] {
     const life = this.#life;
     const { storeShape, syncPolicy } = this.#options;
-    const { segmentBytes, segmentCount, ...tuning } = storeShape;
+    const { segmentBytes, segmentCount, workers = 1, ...tuning } = storeShape;
     return {
       openStore,
       backup: this.#options.archiver?.hold,
-      executor: new SimExecutor(life, STEP_MICROS),
+      executor: simulatedPool(life, STEP_MICROS, workers),
       ...{ syncPolicy, segmentBytes, segmentPoolBytes: segmentBytes * segmentCount },
       unitBytesMax: UNIT_BYTES,
       tuning: { ...tuning, levelMultiplier: 3 },

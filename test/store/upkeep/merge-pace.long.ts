@@ -25,8 +25,8 @@ function expectSteady(store: SizedStore, depthMax: number): void {
 describe.each([
   ["maxmemory 512mb", SMALL, 160],
   ["maxmemory 512mb and no bursts", { ...SMALL, tuning: { burstBytes: 0 } }, 100],
-  ["maxmemory 4gb", MEDIUM, 48],
-  ["maxmemory 14gb", LARGE, 48],
+  ["maxmemory 4gb", MEDIUM, 96],
+  ["maxmemory 14gb", LARGE, 96],
 ])("with %s the rate is steady, and the debt is bounded", (_, memory, depthMax) => {
   test("for new keys", () => expectSteady(new SizedStore(memory).run(60 * GIB), depthMax));
 
@@ -45,7 +45,7 @@ describe("a whole terabyte is written steadily", () => {
 
   test("as new keys", () => {
     const store = new SizedStore(options).run(TIB);
-    expectSteady(store, 48);
+    expectSteady(store, 96);
     expect(totalBytes(store.levels[6]!)).toBeGreaterThan(0.75 * TIB);
   }, 60_000);
 
@@ -62,9 +62,34 @@ test("merges do not slow a load of a few gigabytes", () => {
   expect(new SizedStore(SMALL).run(GIB).most.pressure).toBe(0);
 });
 
-test("large flushes make no merge of several gigabytes", () => {
-  expect(new SizedStore(LARGE).run(30 * GIB).most.mergeBytes).toBeLessThan(2 * GIB);
+test("no merge has more than two gigabytes, even if flushes are not cut into partitions", () => {
+  const store = new SizedStore({
+    poolBytes: 16 * MIB,
+    flushBytes: 3 * MIB,
+    tuning: { partitions: 1, levelBaseBytes: TIB },
+    levelBytes: [10 * GIB],
+  });
+  expect(store.run(GIB).most.mergeBytes).toBeWithin(1, 2 * GIB);
 });
+
+test.each([MEDIUM, LARGE])(
+  "two cores take the last 10 of 40 GB at well over half of the first rate, with %p",
+  (memory) => {
+    const store = new SizedStore({ ...memory, workers: 2, cores: 2 });
+    const [first, , third, fourth] = [1, 2, 3, 4].map(() => store.run(10e9).rates.length);
+    expect(first! / (fourth! - third!)).toBeGreaterThan(0.6);
+    expect(store.debt.mergedBytes).toBeLessThan(2 * 40e9);
+    expect(store.most.mergeBytes).toBeLessThan(1.5 * GIB);
+    expect(store.lowestShare).toBeGreaterThan(1 / 3);
+  },
+  60_000,
+);
+
+test("four Workers take overwrites more than twice as fast as one", () => {
+  const seconds = (workers: number) =>
+    new SizedStore({ ...MEDIUM, keyBytes: 10 * GIB, workers }).run(30 * GIB).rates.length;
+  expect(seconds(4)).toBeLessThan(seconds(1) / 2);
+}, 60_000);
 
 test("the rate follows merges that become ten times slower, and the limit ends with the load", () => {
   const store = new SizedStore({ ...MEDIUM, keyBytes: 10 * GIB }).run(30 * GIB);

@@ -104,7 +104,7 @@ export class SizedStore {
       for (let ms = 0; ms < 1000; ms += STEP_MS) written += this.#step();
       left -= written;
       rates.push(written);
-      this.#burst.look(Number.POSITIVE_INFINITY);
+      this.#burst.look(Number.POSITIVE_INFINITY, this.levels);
       this.pace.look(debt, 1, written);
       most.pressure = Math.max(most.pressure, debt.pressure);
       most.depth = Math.max(most.depth, debt.level0Depth);
@@ -141,9 +141,9 @@ export class SizedStore {
     );
     const { cores = Number.POSITIVE_INFINITY } = this.#options;
     const busyCount = this.#merges.filter((merge, at) => merge ?? (at === 0 && flush)).length;
-    const coreBytes = (this.speeds.write * STEP_MS) / 1000;
+    const coreBytes = Math.max(1, (this.speeds.write * STEP_MS) / 1000);
     const bytes = Math.min(freeBytes, bytesPerMs * STEP_MS, (coreBytes * cores) / (busyCount + 1));
-    const workerMs = STEP_MS * Math.min(1, (cores - bytes / coreBytes) / busyCount);
+    const workerMs = STEP_MS * Math.min(1, (cores - bytes / coreBytes) / Math.max(1, busyCount));
     this.#unflushedBytes += bytes;
     if (this.#unflushedBytes >= flushBytes)
       this.#flush ??= { doneBytes: 0, elapsedMs: 0, mergeShare: this.debt.mergeShare };
@@ -178,7 +178,7 @@ export class SizedStore {
     const edges = Array.from({ length: count + 1 }, (_, at) => (at * POSITIONS) / count);
     const tables = this.#write(edges, new Array(count).fill(bytes / POSITIONS), edges);
     this.levels[0] = [...tables, ...this.levels[0]!];
-    this.#burst.noteFlush(tables);
+    this.#burst.noteFlush(tables, keyBytes === undefined ? 0 : bytes);
     return bytes;
   }
 
