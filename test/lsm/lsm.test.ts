@@ -11,6 +11,7 @@ import { RecordView } from "../../src/lsm/keys/order-key.ts";
 import { Lsm } from "../../src/lsm/lsm.ts";
 import { FindStatus } from "../../src/lsm/table/table-reader.ts";
 import type { LsmTuning } from "../../src/lsm/tuning.ts";
+import { ExecutorPool } from "../../src/lsm/worker/executor-pool.ts";
 import {
   InlineExecutor,
   type StorageExecutor,
@@ -445,6 +446,30 @@ describe("Lsm", () => {
     expect(get(lsm, "key-199")).toBe("r3-199");
     expect(errors).toEqual([]);
     await lsm.close();
+  });
+
+  test("merges on several Workers leave no file behind", async () => {
+    const directory = newDirectory();
+    let started = 0;
+    const start = () => {
+      started++;
+      return WorkerExecutor.start(2 ** 30, 100);
+    };
+    const executor = new ExecutorPool({
+      first: await start(),
+      memoryBytes: 2 ** 30,
+      countFor: () => 4,
+      start,
+      onStartFailed: (error) => expect.unreachable(error),
+    });
+    const { lsm, errors } = open(directory, { executor, tuning: TINY });
+    const arena = new ArenaBuilder(0);
+    fill(arena, 0, 1500, "a");
+    await lsm.flush([arena.source()], NO_DELTAS);
+    expect(await lsm.compactFully()).toBe("ok");
+    expect([scan(lsm).length, started, errors]).toEqual([1500, 3, []]);
+    await lsm.close();
+    expect(new DiskFileSystem().list(directory)).toHaveLength(lsm.tables.length + 2);
   });
 
   test("a Worker's error arrives as the class it was", async () => {

@@ -486,7 +486,7 @@ export class Compactor {
         kind: "compact",
         runs: runsOf(chosen),
         newer: level0Runs(chosen.newer),
-        replaced: this.#dead.inherited(inputs, state.levels),
+        replaced: this.#dead.inherited(inputs),
         below: tablesBelow(state, outputLevel, inputs),
         rangeDeletions: state.rangeDeletions,
         deadOwners: inputs.flatMap((table) => farParts.deadIn(table).map(([owner]) => owner)),

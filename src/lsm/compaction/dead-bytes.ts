@@ -25,8 +25,11 @@ export class DeadBytes {
   readonly #successors = new Map<number, Successors>();
   /** What replacedBy() has answered for the tables that there are now. */
   readonly #sums = new Map<number, number>();
-  /** Mean of the last level. */
-  #recordBytes = 0;
+  #levels: readonly (readonly TableMeta[])[] = [];
+  /** By table id. */
+  readonly #minPositions = new Map<number, number>();
+  /** Mean of the last level, once it was needed. */
+  #recordBytes: number | undefined = undefined;
 
   /** Bytes of the table that newer ones have replaced. */
   of(table: TableMeta): number {
@@ -41,20 +44,30 @@ export class DeadBytes {
     let sum = 0;
     for (const [id, bytes] of replaced ?? []) if (this.#replaced.has(id)) sum += bytes;
     // An earlier version wrote it: each tombstone stands for a record like the others.
-    if (replaced === undefined) sum = table.tombstoneCount * this.#recordBytes;
+    if (replaced === undefined) sum = table.tombstoneCount * this.#meanRecordBytes();
     this.#sums.set(table.id, sum);
     return sum;
   }
 
+  #meanRecordBytes(): number {
+    const last = this.#levels.findLast((level) => level.length > 0) ?? [];
+    this.#recordBytes ??=
+      totalBytes(last) /
+      Math.max(
+        1,
+        last.reduce((sum, table) => sum + table.recordCount, 0),
+      );
+    return this.#recordBytes;
+  }
+
   /** What the inputs of a merge have replaced in tables that are none of them, by position. */
-  inherited(inputs: readonly TableMeta[], levels: readonly (readonly TableMeta[])[]) {
-    const others = new Map(levels.flat().map((table) => [table.id, table]));
-    for (const { id } of inputs) others.delete(id);
+  inherited(inputs: readonly TableMeta[]): ReplacedPart[] {
+    const own = new Set(inputs.map(({ id }) => id));
     const parts: ReplacedPart[] = [];
     for (const { id } of inputs) {
       for (const [tableId, bytes] of this.#replaced.get(id) ?? []) {
-        const other = others.get(tableId);
-        if (other !== undefined) parts.push({ tableId, bytes, position: other.minPosition });
+        const position = this.#minPositions.get(tableId);
+        if (position !== undefined && !own.has(tableId)) parts.push({ tableId, bytes, position });
       }
     }
     return parts.sort((a, b) => a.position - b.position);
@@ -72,20 +85,24 @@ export class DeadBytes {
     levels: readonly (readonly TableMeta[])[],
     replacedOf: (table: TableMeta) => ReplacedList | undefined,
   ): void {
-    const tables = levels.flat();
-    const last = levels.findLast((level) => level.length > 0) ?? [];
-    const records = last.reduce((sum, table) => sum + table.recordCount, 0);
-    this.#recordBytes = totalBytes(last) / Math.max(1, records);
+    const before = this.#levels;
+    const tables = levels.flatMap((each, at) => differing(each, before[at] ?? []));
+    this.#levels = levels;
+    this.#recordBytes = undefined;
     this.#sums.clear();
     const added = tables.filter(({ id }) => !this.#replaced.has(id));
-    const gone = new Set(this.#replaced.keys());
+    const gone = new Set(
+      before.flatMap((each, at) => differing(each, levels[at]!)).map(({ id }) => id),
+    );
     for (const { id } of tables) gone.delete(id);
     // First what merged tables had replaced in one another, so that only what is still true goes on.
     this.#change(this.#replacedIn([...gone]), -1);
     for (const table of added) this.#replaced.set(table.id, replacedOf(table));
+    for (const table of added) this.#minPositions.set(table.id, table.minPosition);
     const changes = this.#replacedIn(added.map(({ id }) => id));
     for (const id of gone) {
       this.#replaced.delete(id);
+      this.#minPositions.delete(id);
       const dead = this.#dead.get(id) ?? 0;
       this.#dead.delete(id);
       if (dead > 0 && this.#successors.get(id)?.isClean === false) add(changes, id, dead);
@@ -116,6 +133,16 @@ export class DeadBytes {
       if (this.#replaced.has(id))
         this.#dead.set(id, Math.max(0, (this.#dead.get(id) ?? 0) + sign * bytes));
   }
+}
+
+/** Returns `tables` without the start and the end that they share with `others`. An edit changes few tables, which are neighbours. */
+function differing(tables: readonly TableMeta[], others: readonly TableMeta[]): TableMeta[] {
+  const shift = others.length - tables.length;
+  let start = 0;
+  let end = tables.length;
+  while (start < end && tables[start] === others[start]) start++;
+  while (end > start && tables[end - 1] === others[end - 1 + shift]) end--;
+  return tables.slice(start, end);
 }
 
 function add(sums: Map<number, number>, id: number, bytes: number): void {

@@ -145,7 +145,10 @@ export function applyEdit(state: VersionState, edit: VersionEdit): VersionState 
     levels.push(tables.filter((table) => !removed.delete(table.id)));
   }
   if (removed.size !== 0) return `removes table ${[...removed][0]}, which is not there`;
-  const ids = new Set(levels.flat().map((table) => table.id));
+  const addedIds = new Set(edit.added.map(({ table }) => table.id));
+  const ids = new Set(
+    levels.flatMap((tables) => tables.filter(({ id }) => addedIds.has(id))).map(({ id }) => id),
+  );
   for (const { level, table } of edit.added) {
     if (ids.has(table.id)) return `adds table ${table.id} twice`;
     ids.add(table.id);

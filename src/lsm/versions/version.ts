@@ -61,18 +61,18 @@ export class Version {
   /** REQUIRES: a handle for every table of the state. */
   constructor(state: VersionState, handles: ReadonlyMap<number, TableHandle>) {
     this.state = state;
-    this.bytes = totalBytes(state.levels.flat());
+    this.bytes = state.levels.reduce((sum, tables) => sum + totalBytes(tables), 0);
     this.handles = handles;
     this.#runs = [
       ...level0Runs(state.levels[0]!),
       ...state.levels.slice(1).filter((tables) => tables.length > 0),
     ];
     this.#readers = this.#runs.map((run) => run.map((table) => this.reader(table)));
-    this.#minPositions = this.#runs.map((run) =>
-      Float64Array.from(run, (table) => table.minPosition),
+    this.#minPositions = this.#runs.map(
+      (run) => new Float64Array(run.map((table) => table.minPosition)),
     );
-    this.#maxPositions = this.#runs.map((run) =>
-      Float64Array.from(run, (table) => table.maxPosition),
+    this.#maxPositions = this.#runs.map(
+      (run) => new Float64Array(run.map((table) => table.maxPosition)),
     );
   }
 

@@ -33,3 +33,18 @@ test("DeadBytes takes nothing back from the tables of a merge that has dropped t
   dead.update([[], tables], () => []);
   expect(tables.map((table) => Math.round(dead.of(table)))).toEqual([100, 100, 100]);
 });
+
+test("DeadBytes reads only the tables that an edit has changed", () => {
+  let reads = 0;
+  const get = (table: object, name: string) => {
+    reads++;
+    return Reflect.get(table, name);
+  };
+  const tables = Array.from({ length: 1000 }, (_, id) => new Proxy(tableOf(id), { get }));
+  const dead = new DeadBytes();
+  dead.update([[], tables], () => []);
+  reads = 0;
+  dead.update([[], tables.toSpliced(500, 2, tableOf(1000))], () => []);
+  dead.inherited([tables[0]]);
+  expect(reads).toBeLessThan(10);
+});
