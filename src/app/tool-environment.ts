@@ -35,6 +35,10 @@ export function toolEnvironment({ command, variables, random }: ProcessParts): R
       process.on("SIGINT", action).on("SIGTERM", action);
       return () => process.off("SIGINT", action).off("SIGTERM", action);
     },
+    async checkIndexes(indexes, meet) {
+      const { indexEntries } = await import("../migration/load/index-entries.ts");
+      indexEntries(indexes, Math.floor(environment.clock.wallMs()), meet);
+    },
     // Loaded only now: no other tool needs ZooKeeper's client.
     recover: async (flags) =>
       (await import("./recover/recover-run.ts")).runRecovery(flags, environment),

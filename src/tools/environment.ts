@@ -1,6 +1,9 @@
 /** What tools get of the process and the machine. */
+
 import type { Clock } from "../base/clock.ts";
 import type { FileSystem } from "../base/disk/file-system.ts";
+import type { Obstacle } from "../rdb/obstacles.ts";
+import type { RdbIndex } from "../rdb/search-indexes.ts";
 
 export interface Output {
   readonly isTTY?: boolean;
@@ -27,6 +30,8 @@ export interface ToolEnvironment {
   readonly stdout: Output;
   readonly stderr: Output;
   readonly history: HistoryFile;
+  /** Calls `meet` for each index that a server of this version would refuse. */
+  checkIndexes(indexes: readonly RdbIndex[], meet: (obstacle: Obstacle) => void): Promise<void>;
   /** In [0, 1). */
   random(): number;
   /** Calls `action` at Ctrl-C instead of ending the process, until the returned function is called. */

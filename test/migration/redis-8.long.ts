@@ -158,6 +158,17 @@ test.each(WAYS)(
     expect(await ask(node!, "FT._LIST", "DBSIZE")).toEqual([[], 2]);
     const heavy = copyOf(indexed(HASH_INDEX.replace("1.0", "9999999.0")));
     expect(await importBy(way, heavy)).toMatch(/^stopped.*"i".*WEIGHT/s);
+    if (way === "dkv import") {
+      expect(await ask(node!, "DBSIZE")).toEqual([0]);
+      const dry = await runToolHere([
+        "import",
+        join(root, "a.aof"),
+        "-p",
+        `${node!.port}`,
+        "--dry-run",
+      ]);
+      expect(`${dry.status} ${dry.stdout}`).toMatch(/^1 .*"i".*WEIGHT/s);
+    }
     for (const copy of [filtered, heavy, copyOf(indexed("unknown~ layout~"))]) {
       expect(await importBy(way, copy, "modules")).toStartWith("done");
       expect(await ask(node!, "FT._LIST", "DBSIZE")).toEqual([[], 2]);

@@ -1,4 +1,4 @@
-/** FT.INFO and FT._LIST. Libraries read FT.INFO by name or by position, so it has all members of Redis in their order; 0 where dkv has no figure. */
+/** FT.INFO, FT._LIST and FT.ALIASLIST. Libraries read FT.INFO by name or by position, so it has all members of Redis in their order; 0 where dkv has no figure. */
 
 import type { CommandContext } from "../../execution/handler.ts";
 import type { ReplyWriter } from "../../resp/reply-writer.ts";
@@ -203,4 +203,15 @@ export function list(context: CommandContext): void {
   context.reply.set(shown.length);
   for (const name of shown.map((definition) => definition.name).sort())
     replyName(context.reply, name);
+}
+
+export function aliasList(context: CommandContext): void {
+  const { request, reply } = context;
+  const catalog = catalogOf(context);
+  const definition = definitionsOf(catalog).find(({ name }) => name === request.latin1(1));
+  if (definition === undefined) throw UNKNOWN_INDEX;
+  requireRights(context, definition);
+  const aliases = catalog.filter(({ target }) => target === definition.name);
+  reply.set(aliases.length);
+  for (const alias of aliases.map(({ name }) => name).sort()) reply.bulkLatin1(alias);
 }

@@ -11,7 +11,7 @@ import type { Steps } from "../../store/jobs/job.ts";
 import { SUSPENDED } from "../../store/units/interrupt.ts";
 import { cursorCommand } from "./cursors.ts";
 import { changeSet, DEFINITION_HANDLERS } from "./definitions.ts";
-import { arrivalsOf, figuresOf, info, list } from "./index-info.ts";
+import { aliasList, arrivalsOf, figuresOf, info, list } from "./index-info.ts";
 import { explain, explainInLines, query, rowsOfSet, tagValues } from "./queries.ts";
 import { isNested } from "./query-run.ts";
 import { encodeMessage, type SetQuestion } from "./replica-sets.ts";
@@ -69,6 +69,7 @@ const HANDLERS: Handlers = {
   "ft.explain": explain,
   "ft.explaincli": explainInLines,
   "ft.info": info,
+  "ft.aliaslist": aliasList,
   "ft._list": list,
   "ft._read": inSteps(readForNode),
   "ft._write": writeForNode,

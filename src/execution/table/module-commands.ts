@@ -198,6 +198,7 @@ export const SEARCH_COMMANDS: readonly AddedCommand[] = [
   searchCommand("ft.aggregate", -3, "", "Group and transform the matches of a query", QUERY),
   searchCommand("ft.aliasadd", 3, GROWS, "Add an alias of an index", [ALIAS, INDEX]),
   searchCommand("ft.aliasdel", 2, SHRINKS, "Delete an alias", [ALIAS]),
+  searchCommand("ft.aliaslist", 2, "", "List the aliases of an index", [INDEX]),
   searchCommand("ft.aliasupdate", 3, GROWS, "Add or change an alias", [ALIAS, INDEX]),
   searchCommand("ft.alter", -5, GROWS, "Add fields to an index", ALTERED),
   searchCommand("ft.create", -3, GROWS, "Create an index of hashes or JSON documents", CREATED),

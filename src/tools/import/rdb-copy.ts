@@ -26,6 +26,10 @@ import type { ImportRequest } from "./import-request.ts";
 import type { TargetFacts } from "./target-facts.ts";
 import { StreamOutline, temporaryKey, valueCommands } from "./value-commands.ts";
 
+export function indexNote({ name }: RdbIndex): string {
+  return `search index ${shownKey(Buffer.from(name, "latin1"))}: complete when FT.INFO shows indexing 0`;
+}
+
 /** The part of ImportTarget that a copy uses. */
 export interface CommandSink {
   write(database: number, words: Words): void;
@@ -109,7 +113,7 @@ export class RdbCopy {
     let number = 0;
     for (let item = rdb.next(); item !== undefined; item = rdb.next()) {
       if (item.kind === "library") this.#checkLibrary(item.code);
-      if (item.kind === "indexes") this.#noteIndexes(item.indexes);
+      if (item.kind === "indexes") await this.#checkIndexes(item.indexes, report);
       if (item.kind !== "key") continue;
       number++;
       if (!this.#admits(item)) this.#countAbsent(item, report);
@@ -142,12 +146,12 @@ export class RdbCopy {
     this.#writeIndexes(sink);
   }
 
-  #noteIndexes(indexes: readonly RdbIndex[]): void {
+  async #checkIndexes(indexes: readonly RdbIndex[], { obstacles }: ImportReport): Promise<void> {
+    const { environment, counts } = this.#request;
+    if (indexes.length > 0) await environment.checkIndexes(indexes, (each) => obstacles.meet(each));
     for (const index of indexes) {
       this.#indexes.set(index.name, index);
-      this.#request.counts.notes.add(
-        `search index ${shownKey(Buffer.from(index.name, "latin1"))}: complete when FT.INFO shows indexing 0`,
-      );
+      counts.notes.add(indexNote(index));
     }
   }
 

@@ -17,6 +17,8 @@ export type DifferenceKind =
   | "consumer"
   | "pending entry"
   | "library"
+  | "index"
+  | "alias"
   /** The key could not be compared. */
   | "changing"
   | "opaque";

@@ -9,7 +9,7 @@ const SORTS = ["different", "undecided", "tolerated"] as const;
 type Sort = (typeof SORTS)[number];
 
 export interface VerifyFinding {
-  /** Both are undefined for a library. */
+  /** Both are undefined for a library, an index or an alias. */
   readonly database?: number;
   readonly key?: string;
   readonly difference: Difference;
@@ -21,8 +21,11 @@ export class VerifyFindings {
   sourceKeys = 0;
   targetKeys = 0;
   libraries = 0;
+  indexes = 0;
   /** What could not be checked, and why. */
   readonly gaps: string[] = [];
+  /** As `gaps`, without an effect on the result. */
+  readonly remarks: string[] = [];
   readonly counts: Record<Sort, number> = { different: 0, undecided: 0, tolerated: 0 };
   readonly #listed: Record<Sort, VerifyFinding[]> = { different: [], undecided: [], tolerated: [] };
   readonly #listedMax: number;
@@ -48,22 +51,25 @@ export class VerifyFindings {
   text(): string {
     const { different, undecided, tolerated } = this.counts;
     const lines = [...this.#lines("different"), ...this.#lines("undecided")];
-    lines.push(...this.gaps.map((gap) => `not checked: ${gap}`));
+    lines.push(...[...this.gaps, ...this.remarks].map((gap) => `not checked: ${gap}`));
     if (tolerated > 0)
       lines.push(
         `${countText(tolerated)} of the streams differ only as a replica of Redis may; --strict lists them`,
       );
     const keys = `${countText(this.sourceKeys)} keys of the source, ${countText(this.targetKeys)} of the target`;
     const found = `${countText(different)} different, ${countText(undecided)} undecided`;
-    lines.push(`${this.#result}: ${keys}, ${countText(this.libraries)} libraries; ${found}`);
+    const indexes = this.indexes === 0 ? "" : `, ${countText(this.indexes)} indexes`;
+    lines.push(
+      `${this.#result}: ${keys}, ${countText(this.libraries)} libraries${indexes}; ${found}`,
+    );
     return `${lines.join("\n")}\n`;
   }
 
   json(): string {
-    const { sourceKeys, targetKeys, libraries, counts, gaps } = this;
+    const { sourceKeys, targetKeys, libraries, indexes, counts, gaps, remarks } = this;
     const lists = SORTS.map((sort) => [sort, this.#listed[sort].map(findingJson)]);
-    const totals = { result: this.#result, sourceKeys, targetKeys, libraries, counts };
-    const all = { ...totals, ...Object.fromEntries(lists), notChecked: gaps };
+    const totals = { result: this.#result, sourceKeys, targetKeys, libraries, indexes, counts };
+    const all = { ...totals, ...Object.fromEntries(lists), notChecked: [...gaps, ...remarks] };
     return `${JSON.stringify(all, null, 2)}\n`;
   }
 

@@ -1,4 +1,5 @@
-/** One run of `verify`: compares each key of the source, looks up each key of the target in the source, then compares libraries. */
+/** One run of `verify`: compares each key of the source, looks up each key of the target in the source, then compares libraries and indexes. */
+
 import { ByteBudget } from "../../base/memory/byte-budget.ts";
 import { countText } from "../../base/text/figures.ts";
 import { RefusedCommand } from "../remote/byte-reply.ts";
@@ -9,8 +10,9 @@ import { RemoteValue } from "../remote/remote-value.ts";
 import type { ProgressLine } from "../terminal/progress-line.ts";
 import { ToolError } from "../tool-error.ts";
 import { CatchUp } from "./catch-up.ts";
+import { indexDifferences } from "./compare-indexes.ts";
 import { compareValues } from "./compare-values.ts";
-import { type Difference, differs, shown } from "./difference.ts";
+import { type Difference, type DifferenceKind, differs, shown } from "./difference.ts";
 import type { VerifyFindings } from "./findings.ts";
 import { SecondLook, type Suspect } from "./second-look.ts";
 
@@ -19,7 +21,11 @@ const BATCHES_AT_ONCE = 3;
 /** A second look takes a pause, so it is taken for many keys at a time. */
 const SUSPECTS_MAX = 4096;
 const DRAWS_PER_KEY_MAX = 8;
-const LIBRARY_ROUNDS = 3;
+const DEFINITION_ROUNDS = 3;
+const DOUBTS: Partial<Record<DifferenceKind, string>> = {
+  changing: "it is still being filled",
+  opaque: "FT.INFO does not show all its settings",
+};
 
 export interface VerifyPlan {
   /** Undefined: all databases, each with the one of the same number. */
@@ -86,7 +92,7 @@ export class Verification {
     } finally {
       await this.#secondLook.close();
     }
-    if (databases === undefined && pattern === undefined) await this.#compareLibraries();
+    if (databases === undefined && pattern === undefined) await this.#compareDefinitions();
     for (const side of [this.#source, this.#target])
       if (await side.hasLayoutChanged())
         this.#findings.gaps.push(
@@ -197,14 +203,27 @@ export class Verification {
       this.#findings.add("undecided", { ...suspect, reason });
   }
 
-  async #compareLibraries(): Promise<void> {
-    let found = await this.#libraryDifferences();
-    for (let round = 0; round < LIBRARY_ROUNDS && found.length > 0; round++) {
+  async #compareDefinitions(): Promise<void> {
+    await this.#confirm(() => this.#libraryDifferences());
+    const deadlineMs = this.#source.options.clock.monotonicMs() + this.#plan.waitMsMax;
+    await this.#confirm(() =>
+      indexDifferences(this.#source, this.#target, deadlineMs, this.#findings),
+    );
+  }
+
+  /** Reports the differences that stay the same while the target catches up. */
+  async #confirm(read: () => Promise<Difference[]>): Promise<void> {
+    let found = await read();
+    for (let round = 0; round < DEFINITION_ROUNDS && found.length > 0; round++) {
       const isBehind = (await this.#catchUp.wait()) === "behind";
       const before = found;
-      found = await this.#libraryDifferences();
+      found = await read();
       if (isBehind || !Bun.deepEquals(before, found)) continue;
-      for (const difference of found) this.#findings.add("different", { difference });
+      for (const difference of found) {
+        const reason = DOUBTS[difference.kind];
+        if (reason === undefined) this.#findings.add("different", { difference });
+        else this.#findings.add("undecided", { difference, reason });
+      }
       return;
     }
     const reason = "it keeps changing, or the target has not caught up";

@@ -36,11 +36,13 @@ export function verifyCommand(
 ): Command {
   const { command } = environment;
   const verify = new Command("verify")
-    .description("Compares the keys and libraries of two servers or clusters. It only reads.")
+    .description(
+      "Compares the keys, libraries and indexes of two servers or clusters. It only reads.",
+    )
     .helpOption("--help", "show this help")
     .argument("<source>", "URL of Redis, Valkey or dkv; of a cluster, any node")
     .argument("<target>", "URL of the copy, in the same way")
-    .option("--match <pattern>", "only keys that match, as in SCAN, and no libraries")
+    .option("--match <pattern>", "only keys that match, as in SCAN, and no libraries or indexes")
     .option("--sample <count>", "only about so many keys of each side", integerArgument(1, 1e7))
     .option("--rate <keys>", "at most so many keys a second", integerArgument(1, 1e9))
     .option(

@@ -5,6 +5,7 @@
  * each reported key again. There are no offsets to resume from: after a lost connection or a new start, a new pass deletes
  * what only the target has, and copies all keys again.
  */
+
 import { sleep } from "../../../base/clock.ts";
 import type { ClientOptions, ServerAddress } from "../../client/resp-client.ts";
 import type { SourceServer } from "../../client/source-options.ts";
@@ -25,6 +26,7 @@ import {
 import { ImportTarget } from "../target.ts";
 import { askTarget, checkCommandStats, type TargetFacts } from "../target-facts.ts";
 import { TargetSets } from "../target-sets.ts";
+import { IndexCopier } from "./index-copier.ts";
 import { KeyCopier } from "./key-copier.ts";
 import { LibraryCopier } from "./library-copier.ts";
 import { ScanSession, type ScanSessionParts } from "./scan-session.ts";
@@ -102,6 +104,7 @@ class ScanImport {
       database: server.database,
       keys: new KeyCopier(request, facts, guarded),
       libraries: new LibraryCopier(request, guarded),
+      indexes: (server.database ?? 0) === 0 ? new IndexCopier(request, guarded) : undefined,
       pace: new Pace(request.environment.clock, flags.rate),
       runIds: new Set(),
       readTarget: () => sink.flush().then(() => openFirst(request.addresses, request.connection)),

@@ -3,6 +3,7 @@
  * reading of a key is always written later. A name is taken from the reports before its key is read: a change that the reading
  * has missed is reported again.
  */
+
 import { sleep } from "../../../base/clock.ts";
 import { countText } from "../../../base/text/figures.ts";
 import type { NodeLink } from "../../remote/node-link.ts";
@@ -19,13 +20,14 @@ import { EXIT_FAILED, ToolError } from "../../tool-error.ts";
 import type { ImportRequest } from "../import-request.ts";
 import { TEMPORARY_PREFIX } from "../value-commands.ts";
 import { ChangeReports } from "./change-reports.ts";
+import type { IndexCopier } from "./index-copier.ts";
 import type { KeyCopier } from "./key-copier.ts";
 import { bytesOfText } from "./large-values.ts";
 import type { LibraryCopier } from "./library-copier.ts";
 
 const IDLE_MS = 20;
 const CHECK_MS = 1000;
-const CHECKS_PER_LIBRARY_COPY = 10;
+const CHECKS_PER_DEFINITIONS_COPY = 10;
 /** Large keys that keep changing get a fifth of the time. */
 const LARGE_REST_FACTOR = 4;
 const CUT_OVER_ROUNDS_MAX = 3;
@@ -38,6 +40,8 @@ export interface ScanSessionParts {
   readonly database: number | undefined;
   readonly keys: KeyCopier;
   readonly libraries: LibraryCopier;
+  /** Undefined unless database 0 is copied: no other one has indexes. */
+  readonly indexes: IndexCopier | undefined;
   readonly pace: Pace;
   /** `run_id` of the source's processes whose keys the target has. */
   readonly runIds: Set<string>;
@@ -74,9 +78,9 @@ export class ScanSession {
       );
   }
 
-  /** Copies all keys and libraries. With `isRepeated` it first deletes the keys that the source no longer has. */
+  /** Copies all keys, libraries and indexes. With `isRepeated` it first deletes the keys that the source no longer has. */
   async pass(isRepeated: boolean): Promise<void> {
-    const { request, database, keys, libraries, pace, runIds } = this.#parts;
+    const { request, database, keys, libraries, indexes, pace, runIds } = this.#parts;
     const { counts } = request;
     const source = this.#source;
     this.#reports.lossReason = undefined;
@@ -86,6 +90,7 @@ export class ScanSession {
     const ids = await Promise.all(source.nodes.map(runIdOf));
     if (isRepeated) await this.#deleteOthers(all, ids);
     for (const id of ids) if (id !== undefined) runIds.add(id);
+    await indexes?.check(source);
     await libraries.copy(source);
     const total = this.#shares.reduce((sum, { keyCount }) => sum + keyCount, 0);
     const line = this.#newLine(request.isDryRun ? "checking" : "copying");
@@ -105,11 +110,13 @@ export class ScanSession {
         if (this.#reports.count >= pace.batchKeys) await this.#copyReported(pace.batchKeys * 4);
       }
     line.clear();
+    // Indexes come after the keys, or each page of a large value would index it again.
+    await indexes?.copy(source);
   }
 
   /** Copies the keys that change until `isOver` returns true. */
   async follow(isOver: () => boolean): Promise<void> {
-    const { request, keys, libraries, pace } = this.#parts;
+    const { request, keys, pace } = this.#parts;
     const { clock } = request.environment;
     const reports = this.#reports;
     const before = keys.copiedKeys;
@@ -120,7 +127,7 @@ export class ScanSession {
       this.#parts.checkStop();
       if (clock.monotonicMs() >= checkMs) {
         await reports.catchUp();
-        if (++checks % CHECKS_PER_LIBRARY_COPY === 0) await libraries.copy(this.#source);
+        if (++checks % CHECKS_PER_DEFINITIONS_COPY === 0) await this.#copyDefinitions();
         if (await this.#passIfNeeded(reports.lossReason)) line = this.#newLine("following");
         checkMs = clock.monotonicMs() + CHECK_MS;
       }
@@ -134,11 +141,11 @@ export class ScanSession {
 
   /** Copies what is left. REQUIRES: the source's clients have stopped writing; otherwise it warns. */
   async cutOver(): Promise<void> {
-    const { request, libraries } = this.#parts;
+    const { request } = this.#parts;
     const reports = this.#reports;
     await reports.catchUp();
     if (!(await this.#passIfNeeded(reports.lossReason ?? reports.doubt))) await this.#copyStreams();
-    await libraries.copy(this.#source);
+    await this.#copyDefinitions();
     for (let round = 0; round < CUT_OVER_ROUNDS_MAX; round++) {
       await this.#copyReported(reports.count);
       await this.#copyLarge();
@@ -159,6 +166,12 @@ export class ScanSession {
     this.clearLine();
     this.#reports.close();
     this.#source.close();
+  }
+
+  /** The source does not report changes of these. */
+  async #copyDefinitions(): Promise<void> {
+    await this.#parts.libraries.copy(this.#source);
+    await this.#parts.indexes?.copy(this.#source);
   }
 
   #newLine(title: string): ProgressLine {
