@@ -58,6 +58,10 @@ const CAMPAIGNS = {
     about: "five client libraries through failovers, on dkv and on Redis",
     run: () => run("sentinel.mjs"),
   },
+  clients: {
+    about: "Java and Go libraries through failovers; needs a JDK, Maven and Go",
+    run: () => run("clients.mjs"),
+  },
   workers: {
     about: "Sidekiq, Celery and BullMQ through failovers",
     run: () => run("workers.mjs"),

@@ -1,0 +1,145 @@
+/** `npm run test:clients`: Java and Go libraries on a healthy cluster, and through a kill of a primary. docs/clients.md has the results. */
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import {
+  type ClusterProcess,
+  DkvCluster,
+  type DkvClusterOptions,
+  until,
+} from "../../support/dkv-cluster.ts";
+import { buildDrivers, Driver, type DriverProgram } from "./drivers.ts";
+import { LibraryClient } from "./library-client.ts";
+
+const SET = { nodesPerSet: 3, writeQuorum: 2 };
+const CLUSTERS: Readonly<Record<string, DkvClusterOptions>> = {
+  plain: { ...SET, sets: 1, hasSentinel: true, flags: ["--cluster-mode", "plain"] },
+  crc32: { ...SET, sets: 2 },
+  crc16: { ...SET, sets: 2, slotHash: "crc16" },
+};
+const ABSENT_KEY = "absent";
+const HEALTHY_ROUNDS = 3;
+const PAUSE_MS = 200;
+const TUNED_MS_MAX = 5000;
+/** A client that does not work again by then is given up. */
+const WATCH_MS = 20_000;
+const USAGE = `usage: npm run test:clients [-- ${Object.keys(CLUSTERS).join("|")} …]
+
+Needs a JDK 17 or later, Maven and Go. Ends with 1 after an error on a healthy cluster, a lost write or a stale read, or if a
+client with the manual's settings does not work again within ${TUNED_MS_MAX / 1000} s.`;
+
+/** Returns the ports that a client is given, by its way to connect. A client for one server gets a node that survives. */
+function waysOf({ nodes }: DkvCluster, survivor: ClusterProcess): Record<string, number[]> {
+  if (!survivor.hasSentinel) return { cluster: nodes.map(({ port }) => port) };
+  return { single: [survivor.port], sentinel: nodes.map(({ sentinelPort }) => sentinelPort) };
+}
+
+async function useHealthy(client: LibraryClient, ports: readonly number[]): Promise<void> {
+  try {
+    await client.open(ports);
+    for (let round = 0; round < HEALTHY_ROUNDS; round++) await client.work();
+    await client.exchangeMessage();
+  } catch (error) {
+    client.faults.add(`while healthy: ${error}`);
+  }
+}
+
+function printLine(name: string, ms: number, error = ""): void {
+  const time = ms === Infinity ? `over ${WATCH_MS / 1000}` : (ms / 1000).toFixed(1);
+  console.log(`  ${name.padEnd(28)}${time.padStart(7)} s  ${error.slice(0, 140)}`);
+}
+
+/** Kills the node under load. Returns for each client the time until a round that began after the kill had ended without an error. */
+async function killUnder(
+  clients: readonly LibraryClient[],
+  victim: ClusterProcess,
+  survivor: ClusterProcess,
+) {
+  const outcomes = clients.map((client) => ({ client, ms: Infinity, lastError: "" }));
+  let killedMs = Infinity;
+  let isOver = false;
+  const loads = outcomes.map(async (outcome) => {
+    outcome.client.isExact = false;
+    while (!isOver && outcome.ms === Infinity) {
+      const isAfterKill = performance.now() > killedMs;
+      try {
+        await outcome.client.work();
+        if (isAfterKill) outcome.ms = performance.now() - killedMs;
+      } catch (error) {
+        outcome.lastError = (error as Error).message;
+        await Bun.sleep(PAUSE_MS);
+      }
+    }
+  });
+  await Bun.sleep(PAUSE_MS);
+  await victim.kill();
+  killedMs = performance.now();
+  await until(
+    "the set serves again",
+    async () => (await readAll(survivor, [ABSENT_KEY]))[0] === null,
+  );
+  printLine("dkv itself", performance.now() - killedMs);
+  await Promise.race([Promise.all(loads), Bun.sleep(WATCH_MS)]);
+  isOver = true;
+  return outcomes;
+}
+
+async function readAll(node: ClusterProcess, keys: readonly string[]): Promise<unknown[]> {
+  const naming = ["CLIENT", "SETINFO", "LIB-NAME", "audit"];
+  return (await node.pipeline([naming, ...keys.map((key) => ["GET", key])])).slice(1);
+}
+
+/** Prints a line for each client, and returns the clients. */
+async function runOn(cluster: DkvCluster, drivers: ReadonlyMap<DriverProgram, Driver>) {
+  for (const node of cluster.nodes)
+    await until("all replicas follow", async () =>
+      /master|connected/.test(`${await node.ask("ROLE")}`),
+    );
+  const victim = await cluster.writerOf(ABSENT_KEY);
+  const survivor = cluster.nodes.find((node) => node !== victim)!;
+  const clients: LibraryClient[] = [];
+  const libraries = [...drivers].flatMap(([program, driver]) =>
+    program.libraries.map((library) => ({ library, driver })),
+  );
+  for (const [way, ports] of Object.entries(waysOf(cluster, survivor)))
+    for (const { library, driver } of libraries)
+      for (const isTuned of [false, true]) {
+        clients.push(new LibraryClient(driver, library, way, isTuned));
+        await useHealthy(clients.at(-1)!, ports);
+      }
+  for (const { client, ms, lastError } of await killUnder(clients, victim, survivor)) {
+    await client.audit((keys) => readAll(survivor, keys));
+    if (client.isTuned && ms > TUNED_MS_MAX) client.faults.add("it works again too late");
+    printLine(client.name, ms, lastError);
+    for (const fault of client.faults) console.log(`    FAULT ${fault.slice(0, 500)}`);
+  }
+  return clients;
+}
+
+const names = process.argv.slice(2);
+if (!names.every((name) => Object.hasOwn(CLUSTERS, name))) {
+  console.log(USAGE);
+  process.exit(names.includes("--help") ? 0 : 2);
+}
+const output = mkdtempSync(join(tmpdir(), "dkv-clients-"));
+process.on("exit", () => rmSync(output, { recursive: true }));
+let running: DkvCluster | undefined;
+// The drivers end with their input.
+for (const signal of ["SIGINT", "SIGTERM"])
+  process.on(signal, () => void Promise.resolve(running?.stop()).finally(() => process.exit(1)));
+const programs = buildDrivers(output);
+const all: LibraryClient[] = [];
+for (const name of names.length > 0 ? names : Object.keys(CLUSTERS)) {
+  console.log(`${name}: client, time until it works again, last error`);
+  running = await DkvCluster.start(CLUSTERS[name]!);
+  const drivers = new Map(programs.map((program) => [program, new Driver(program)]));
+  try {
+    all.push(...(await runOn(running, drivers)));
+  } finally {
+    for (const driver of drivers.values()) driver.stop();
+    await running.stop();
+  }
+}
+const failed = all.filter(({ faults }) => faults.size > 0).length;
+console.log(`${all.length - failed} passed, ${failed} failed`);
+process.exit(failed > 0 ? 1 : 0);
