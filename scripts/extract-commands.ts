@@ -37,7 +37,7 @@ const PLAIN = `append asking auth bgrewriteaof bgsave bitcount bitfield bitfield
   pexpireat pexpiretime ping psetex pttl quit randomkey readonly readwrite rename renamenx reset restore role save scan
   select set setbit setex setnx setrange shutdown strlen substr swapdb time touch ttl type unlink unwatch wait watch`;
 
-const OF_REPLICAS = "replicaof slaveof";
+const OF_REPLICAS = "failover replicaof slaveof";
 
 const PUBSUB =
   "psubscribe publish punsubscribe spublish ssubscribe subscribe sunsubscribe unsubscribe";

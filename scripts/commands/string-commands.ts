@@ -1,4 +1,4 @@
-/** The string commands of Redis 8.4 and Valkey 9.0 that dkv answers, for added-commands.ts. */
+/** The string commands of Redis 8 and Valkey 9.0 that dkv answers, for added-commands.ts. */
 
 const KEY = { name: "key", type: "key", key_spec_index: 0 };
 const VALUE = { name: "value", type: "string" };
@@ -24,6 +24,13 @@ function ofOneKey(name: string, arity: number, access: string) {
   };
 }
 
+const optional = <T>(argument: T) => ({ ...argument, flags: ["optional"] });
+const TIMES = [
+  valued("EX", "seconds", "integer"),
+  valued("PX", "milliseconds", "integer"),
+  valued("EXAT", "unix-time-seconds", "unix-time"),
+  valued("PXAT", "unix-time-milliseconds", "unix-time"),
+];
 const BY_LENGTH = { group: "string", complexity: "O(N) where N is the length of the value" };
 
 export const STRING_COMMANDS = [
@@ -66,6 +73,28 @@ export const STRING_COMMANDS = [
     },
   },
   {
+    info: { ...ofOneKey("increx", -2, "RW access update"), flags: "write denyoom fast" },
+    help: [],
+    docs: {
+      summary: "Add to the number at a key within bounds, and set its expiry",
+      since: "8.8.0",
+      group: "string",
+      complexity: "O(1)",
+      arguments: [
+        KEY,
+        oneOf("increment", [
+          valued("BYFLOAT", "float", "double"),
+          valued("BYINT", "integer", "integer"),
+        ]),
+        optional(token("saturate")),
+        optional(valued("LBOUND", "lowerbound", "double")),
+        optional(valued("UBOUND", "upperbound", "double")),
+        oneOf("expiration", [...TIMES, token("persist")]),
+        optional(token("enx")),
+      ],
+    },
+  },
+  {
     info: {
       name: "msetex",
       arity: -4,
@@ -84,13 +113,7 @@ export const STRING_COMMANDS = [
         { name: "numkeys", type: "integer" },
         { name: "data", type: "block", flags: ["multiple"], arguments: [KEY, VALUE] },
         oneOf("condition", [token("nx"), token("xx")]),
-        oneOf("expiration", [
-          valued("EX", "seconds", "integer"),
-          valued("PX", "milliseconds", "integer"),
-          valued("EXAT", "unix-time-seconds", "unix-time"),
-          valued("PXAT", "unix-time-milliseconds", "unix-time"),
-          token("keepttl"),
-        ]),
+        oneOf("expiration", [...TIMES, token("keepttl")]),
       ],
     },
   },

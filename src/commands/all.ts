@@ -14,6 +14,7 @@ import { SLOWLOG_HANDLERS } from "./admin/slowlog.ts";
 import { SYNC_HANDLERS } from "./admin/sync.ts";
 import { BLOOM_HANDLERS } from "./bloom/bloom.ts";
 import { CLUSTER_HANDLERS } from "./cluster/cluster.ts";
+import { FAILOVER_HANDLERS } from "./cluster/failover.ts";
 import { BLOCKING_POP_HANDLERS } from "./collections/blocking-pops.ts";
 import { GEO_HANDLERS } from "./collections/geo.ts";
 import { HASH_HANDLERS } from "./collections/hashes.ts";
@@ -54,6 +55,7 @@ import { HYPERLOGLOG_HANDLERS } from "./strings/hyperloglog.ts";
 import { STRING_HANDLERS } from "./strings/strings.ts";
 import { CONDITION_HANDLERS } from "./strings/strings-conditions.ts";
 import { COUNTER_HANDLERS } from "./strings/strings-counters.ts";
+import { INCREX_HANDLERS } from "./strings/strings-increx.ts";
 import { LCS_HANDLERS } from "./strings/strings-lcs.ts";
 import { RANGE_HANDLERS } from "./strings/strings-ranges.ts";
 import { TRANSACTION_HANDLERS } from "./transactions/transactions.ts";
@@ -76,6 +78,7 @@ export const COMMAND_HANDLERS: Handlers = {
   ...STRING_HANDLERS,
   ...CONDITION_HANDLERS,
   ...COUNTER_HANDLERS,
+  ...INCREX_HANDLERS,
   ...RANGE_HANDLERS,
   ...LCS_HANDLERS,
   ...BIT_HANDLERS,
@@ -104,6 +107,7 @@ export const COMMAND_HANDLERS: Handlers = {
   ...DUMP_HANDLERS,
   ...MIGRATE_HANDLERS,
   ...RESTORE_HANDLERS,
+  ...FAILOVER_HANDLERS,
   ...FEED_HANDLERS,
   ...REPLICAOF_HANDLERS,
   ...EXPIRY_HANDLERS,

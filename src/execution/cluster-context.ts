@@ -43,6 +43,10 @@ export interface NodeView {
   readonly moves: MoveControl;
   /** CLUSTER FAILOVER: begins a planned handover to this node. Returns the text of the error if that is not possible. */
   requestHandover(): string | undefined;
+  /** FAILOVER: this writer begins a handover. `timeoutMs` can only shorten the usual time. REQUIRES: no unit is open. */
+  handOver(successor: string, timeoutMs: number | undefined): void;
+  /** FAILOVER ABORT: calls off a handover that still waits for its successor. */
+  abortHandover(): void;
   /**
    * CLUSTER FAILOVER TAKEOVER: the set goes on without the nodes `without`, which are gone for good. Writes may be lost.
    * Returns the text of the error if this is not possible or not necessary.
@@ -61,6 +65,8 @@ export interface NodeView {
   links(): readonly LinkDescription[];
   /** Milliseconds since the set's writer last reported that it serves: 0 if it serves now, infinite if it never has. */
   unservedMs(set: TopologySet): number;
+  /** Returns true for a recent writer that cannot be reached. The topology shows it as online until its session ends. */
+  isLostWriter(nodeId: string): boolean;
   /**
    * Whether no client may read or write the slot here now, because it is moving away, is moving here, or has left. Hot.
    */

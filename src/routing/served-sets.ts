@@ -17,6 +17,8 @@ const ASK_MS = 1000;
 const TICK_MS = 100;
 /** How long an answer counts. A busy writer may be late with the next one. */
 const ANSWER_MS_MAX = 5000;
+/** Outlasts the session of a dead writer. */
+const DEPOSED_MS = 60_000;
 const NEVER = Number.NEGATIVE_INFINITY;
 /** Start of the reply to ROLE from a writer that serves. */
 const MASTER = Buffer.from("*3\r\n$6\r\nmaster\r\n");
@@ -53,6 +55,8 @@ export class ServedSets {
   #turnMs = NEVER;
   /** When each set was last known to serve, by set id. */
   readonly #servedMs = new Map<string, number>();
+  /** When nodes ceased to be writers, by node id. */
+  readonly #deposedMs = new Map<string, number>();
 
   constructor(options: ServedSetsOptions) {
     this.#options = options;
@@ -82,6 +86,12 @@ export class ServedSets {
     return Math.max(1, this.#options.clock.monotonicMs() - servedMs);
   }
 
+  /** Returns true if the node has recently lost the writer's role, and this node has no link to it. */
+  isLostWriter(id: string): boolean {
+    const { nodeId, linkTo } = this.#options;
+    return this.#deposedMs.has(id) && id !== nodeId && linkTo(id) === undefined;
+  }
+
   #termOf(set: TopologySet): Term | undefined {
     const term = this.#terms.get(set.id);
     const isSame = term?.set.epoch === set.epoch && term.set.writer?.id === set.writer?.id;
@@ -96,6 +106,9 @@ export class ServedSets {
   #adoptSets(): void {
     const terms = new Map<string, Term>();
     for (const set of this.#options.topology.value.sets) {
+      const former = this.#terms.get(set.id)?.set.writer?.id;
+      if (former !== undefined && former !== set.writer?.id)
+        this.#deposedMs.set(former, this.#options.clock.monotonicMs());
       const term = this.#termOf(set) ?? {
         set,
         heardMs: NEVER,
@@ -111,6 +124,7 @@ export class ServedSets {
 
   #askAll(): void {
     const nowMs = this.#options.clock.monotonicMs();
+    for (const [id, ms] of this.#deposedMs) if (nowMs - ms > DEPOSED_MS) this.#deposedMs.delete(id);
     let next: Term | undefined;
     for (const term of this.#terms.values()) {
       if (this.isServed(term.set)) this.#servedMs.set(term.set.id, nowMs);

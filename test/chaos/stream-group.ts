@@ -7,6 +7,7 @@ import type { RawConnection, ReplyValue } from "../support/raw-connection.ts";
 import { exchange, isError } from "./counters.ts";
 
 const GROUP = "workers";
+const DAY_MS = 86_400_000;
 const BATCH = 5;
 /** Consumers acknowledge no entry whose number is a multiple of this. */
 const KEPT_EVERY = 4;
@@ -14,7 +15,12 @@ const CLAIM_EVERY = 5;
 /** After one in so many reads, consumers use XACKDEL and XNACK. */
 const DELETE_EVERY = 3;
 
-type Entry = readonly [id: string, fields: readonly [string, string]];
+type Entry = readonly [
+  id: string,
+  fields: readonly [string, string],
+  idleMs?: number,
+  deliveries?: number,
+];
 
 export class StreamGroup {
   readonly key: string;
@@ -87,8 +93,10 @@ export class StreamGroup {
 
   async #readNew(connection: RawConnection, name: string): Promise<Entry[] | undefined> {
     const hadGroup = this.#hasGroup;
+    // This claims the entries that XNACK has given back.
+    const claim = this.#reads % 2 === 0 ? ["CLAIM", `${DAY_MS}`] : [];
     const [reply] = await exchange(connection, [
-      ["XREADGROUP", "GROUP", GROUP, name, "BLOCK", "0", "STREAMS", this.key, ">"],
+      ["XREADGROUP", "GROUP", GROUP, name, ...claim, "BLOCK", "0", "STREAMS", this.key, ">"],
     ]);
     if (!Array.isArray(reply)) {
       if (hadGroup && /^-NOGROUP|no longer exists/.test(`${reply}`))
@@ -96,7 +104,8 @@ export class StreamGroup {
       return undefined;
     }
     const entries: Entry[] = reply[0][1];
-    for (const [id] of entries) {
+    for (const [id, , , deliveries = 0] of entries) {
+      if (deliveries > 0) continue;
       if (this.#deliveredAsNew.has(id)) this.#faults.push(`${id} was delivered as new twice`);
       this.#deliveredAsNew.add(id);
     }

@@ -137,11 +137,13 @@ export function wordsOf({ key, call }: Step): string[] {
 }
 
 /**
- * Returns a command of Redis 8.4 with the same effect, for one write in four. Only a plain cluster gets MSETEX: the cluster
- * clients take the second word for the key.
+ * Returns a command of Redis 8 with the same effect, for one write in four. Only a plain cluster gets MSETEX and INCREX: the cluster
+ * clients do not find their keys.
  */
 export function newerWordsOf(step: Step, mode: ClusterMode): string[] | undefined {
   const { key, call } = step;
+  if (call.kind === "incr" && mode === "plain" && Bun.hash.crc32(key) % 4 === 0)
+    return ["INCREX", key, "BYINT", `${call.by}`];
   if (!("value" in call) || Bun.hash.crc32(call.value) % 4 !== 0) return undefined;
   if (call.kind === "set") return [...wordsOf(step), "IFDNE", "0".repeat(16)];
   return call.kind === "setnx" && mode === "plain"
@@ -151,6 +153,7 @@ export function newerWordsOf(step: Step, mode: ClusterMode): string[] | undefine
 
 /** Throws for a reply that the command cannot have. */
 export function resultOf({ key, call }: Step, reply: ReplyValue): StringResult {
+  if (call.kind === "incr" && Array.isArray(reply) && reply[1] === call.by) return reply[0];
   const isFit =
     call.kind === "get"
       ? reply === null || typeof reply === "string"

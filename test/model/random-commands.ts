@@ -298,7 +298,14 @@ const condition = fc.oneof(
   fc.tuple(oneOf("IFEQ", "IFNE"), known),
   fc.tuple(oneOf("IFDEQ", "IFDNE"), digest),
 );
+const bounds = (number: fc.Arbitrary<string>) =>
+  fc.oneof(fc.tuple(oneOf("LBOUND", "UBOUND"), number), fc.tuple(oneOf("SATURATE")));
+const counterExpiry = several(fc.oneof(getexOption, fc.tuple(oneOf("ENX"))), 0, 2);
 const NEWER = [
+  command("INCREX", key, counterExpiry),
+  command("INCREX", key, oneOf("BYINT"), integer, several(bounds(integer), 0, 3)),
+  command("INCREX", key, several(bounds(float), 0, 3), oneOf("BYFLOAT"), float),
+  malformed(command("INCREX", key, several(bounds(integer), 0, 2), counterExpiry)),
   command("SET", key, known),
   command("SET", key, known, condition, several(setOption, 0, 2)),
   command("SET", key, known, several(fc.oneof(setOption, condition), 0, 3)),

@@ -146,6 +146,12 @@ export const LATER_OPERATIONS: readonly Operation[] = [
   ],
   rarely(2, () => ["XADD", key(), rule(), ...trim(), newId(), ...fields()]),
   rarely(2, () => ["XTRIM", key(), ...trim(), rule()]),
+  // With COUNT the result would depend on which deliveries share a millisecond.
+  () => [
+    ...["XREADGROUP", "GROUP", group(), consumer(), "CLAIM", oneOf("0", LONG_IDLE, LONG_IDLE)],
+    ...maybe("NOACK"),
+    ...["STREAMS", key(), oneOf(">", ">", ">", id())],
+  ],
   // Groups that never read would keep ACKED from removing anything.
   () => ["XGROUP", "SETID", key(), group(), "$"],
   () => ["XGROUP", "DESTROY", key(), `g${random.below(30)}`],
@@ -179,7 +185,9 @@ function mangled(words: string[]): string[] {
   const odd = random.chance(0.7) ? [random.pick(ODD_WORDS)] : [];
   const result = words.toSpliced(at, random.below(2), ...odd);
   // A few milliseconds of idle time depend on the moment.
-  const idleAt = /CLAIM/.test(words[0]!) ? 4 : result.indexOf("IDLE") + 1;
+  const idleAt = /CLAIM/.test(words[0]!)
+    ? 4
+    : result.findIndex((word) => /^(IDLE|CLAIM)$/.test(word)) + 1;
   if (/^[1-9]\d{0,7}$/.test(result[idleAt] ?? "")) return words;
   return /^X(ADD|SETID|TRIM)$/.test(words[0]!) ? result.with(1, "b") : result;
 }
@@ -187,7 +195,9 @@ function mangled(words: string[]): string[] {
 export function nextCommands(operations: readonly Operation[]): string[][] {
   const one = () => random.pick(operations)();
   const kind = random.below(20);
-  if (kind === 0) return [["MULTI"], one(), one(), one(), ["EXEC"]];
+  // The reply of CLAIM is compared in a way of its own.
+  if (kind === 0)
+    return [["MULTI"], one(), one(), one(), ["EXEC"]].filter((words) => !words.includes("CLAIM"));
   if (kind === 1) return several(150, () => ["XADD", key(), newId(), ...fields()]);
   return [kind < 7 ? mangled(one()) : one()];
 }

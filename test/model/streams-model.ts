@@ -21,6 +21,14 @@ const withoutTimes = (reply: string) =>
     .replace(/(idle|inactive|seen-time|active-time|radix-tree-\w+)\r\n:\d+/g, "$1")
     .replace(/(\*[34]\r\n\$\d+\r\n\d+-\d+\r\n(?:\$\d+\r\n.*\r\n)?):\d+(?=\r\n:)/g, "$1");
 
+/** The entries of XREADGROUP … CLAIM without their idle times, and without the order that follows from those. */
+const claimedEntries = (reply: string) =>
+  reply
+    .replace(/\r\n:\d+(?=\r\n:)/g, "")
+    .split(/(?=\*4\r\n\$\d+\r\n\d+-\d+\r\n\*)/)
+    .sort()
+    .join("");
+
 export async function exchange(connection: RawConnection, commands: string[][]): Promise<string[]> {
   connection.send(Buffer.concat(commands.map(encodeRequest)));
   const replies: string[] = [];
@@ -34,7 +42,8 @@ async function compare(pair: RawConnection[], commands: string[][]): Promise<voi
   for (const [index, words] of commands.entries()) {
     if (actual![index] === expected![index]) continue;
     const name = `seed ${SEED}: ${words.map((word) => word.slice(0, 50)).join(" ")}`;
-    expect(withoutTimes(actual![index]!), name).toBe(withoutTimes(expected![index]!));
+    const comparable = words.includes("CLAIM") ? claimedEntries : withoutTimes;
+    expect(comparable(actual![index]!), name).toBe(comparable(expected![index]!));
   }
 }
 

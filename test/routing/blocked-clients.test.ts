@@ -1,5 +1,7 @@
 /** Commands that wait for elements, in a cluster: where they wait, and what ends that. */
+
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from "bun:test";
+import { WINDOW_ENTRIES } from "../../src/store/types/streams/idle-entries.ts";
 import type { RawConnection } from "../support/raw-connection.ts";
 import { slotOfKey } from "../support/static-cluster.ts";
 import { ask, bulk, KINDS, RoutingFixture } from "./routing-fixture.ts";
@@ -96,6 +98,35 @@ describe.each(KINDS)("clients that wait, by %s", (kind) => {
     for (const [index, { replies }] of clients.entries())
       expect(await replies).toEqual([popped(here, `${index}`), "+PONG\r\n"]);
   });
+
+  test.each([0, 1])(
+    "CLAIM at set %i gets an entry that becomes idle, behind a consumer that finds none",
+    async (set) => {
+      const { here } = fixture;
+      const read = (options: string) => `XREADGROUP GROUP g ${options} BLOCK 0 STREAMS ${here} >`;
+      await ask(admin, `XGROUP CREATE ${here} g $ MKSTREAM`);
+      const first = await waiting(read("first"));
+      const second = await waiting(read("second"));
+      const claimer = await waiting(read("claimer CLAIM 80"), await fixture.named(set));
+      await ask(admin, `XADD ${here} 1 f v`);
+      expect((await first.replies)[0]).toContain(bulk("1-0"));
+      expect((await claimer.replies)[0]).toMatch(/1-0.*:\d{2,}\r\n:1\r\n$/s);
+      await ask(admin, `XADD ${here} 2 f v`);
+      expect((await second.replies)[0]).toContain(bulk("2-0"));
+    },
+  );
+
+  test("CLAIM searches many pending entries a window at a time, and a waiting one goes round all", async () => {
+    const { here } = fixture;
+    const last = 3 * WINDOW_ENTRIES + 1;
+    const read = (options: string) => `XREADGROUP GROUP g c ${options} STREAMS ${here} >`;
+    await ask(admin, `XGROUP CREATE ${here} g $ MKSTREAM`);
+    for (let added = 0; added < last; added += 1024)
+      await ask(admin, ...new Array(1024).fill(`XADD ${here} 0-* f v`), read("COUNT 1024"));
+    await ask(admin, `XNACK ${here} g FAIL IDS 2 0-7 0-${last}`);
+    const replies = await ask(admin, read("CLAIM 900000"), read("CLAIM 900000 BLOCK 0"));
+    expect(replies.map((reply) => `${reply.match(/^0-\d+/gm)}`)).toEqual(["0-7", `0-${last}`]);
+  }, 60_000);
 
   test("readers and consumers of a stream wait through any node", async () => {
     const { here } = fixture;

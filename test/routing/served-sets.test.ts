@@ -86,6 +86,23 @@ test("what the last writer said is not the next one's word, and this node needs 
   expect(served.isServed(elect("own", 4))).toBe(true);
 });
 
+test("a former writer is lost while there is no link to it, for a minute", () => {
+  const { served, elect, links, pass } = start();
+  const lost = () => ["own", "a", "b"].filter((id) => served.isLostWriter(id));
+  elect("own", 1);
+  elect("a", 2);
+  expect(lost()).toEqual([]);
+  elect(undefined, 3);
+  expect(lost()).toEqual(["a"]);
+  elect("b", 3);
+  links.set("a", {});
+  expect(lost()).toEqual([]);
+  links.clear();
+  expect(lost()).toEqual(["a"]);
+  pass(61_000);
+  expect(lost()).toEqual([]);
+});
+
 /** Returns a node that has heard all writers of `count` sets. It is a replica in the first. */
 function amongSets(count: number) {
   const node = start();

@@ -525,6 +525,8 @@ export class StaticCluster {
         forwarder: this.links.forwarderOf(id, account),
         authority: member.authority,
         ...(options.readIndexOf && { readIndex: options.readIndexOf(id) }),
+        handOver: () => undefined,
+        abortHandover: () => undefined,
         requestHandover: () => {
           member.handovers++;
           return undefined;
@@ -539,6 +541,7 @@ export class StaticCluster {
           return Promise.resolve(undefined);
         },
         links: () => this.#linksOf(id),
+        isLostWriter: () => false,
         unservedMs: ({ writer }) =>
           writer === undefined || this.unlinked.has(writer.id) ? Number.POSITIVE_INFINITY : 0,
         moves: this.#moves,

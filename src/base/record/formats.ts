@@ -86,6 +86,8 @@ export function knowsReadIndex(version: string): boolean {
 
 const RULE_FOR_COMPACT = /(?<= "?)[+-]compact(\|[^ )]*)?(?=[ )]|$)/;
 /** An older version takes the names of these commands, but no subcommand and no first argument. */
+const RULE_SINCE_080 =
+  /(?<= "?)[+-](feed\|release(?=[ )]|$)|(increx|ft\.(aliaslist|tagvals))\|[^ )]*)/;
 const RULE_SINCE_070 = /(?<= "?)[+-]ft\.\w+\|[^ )]*/;
 const RULE_SINCE_060 = /(?<= "?)[+-](bf|json)\.\w+\|[^ )]*/;
 const RULE_SINCE_050 = /(?<= "?)[+-]client\|reads(?=[ )]|$)/;
@@ -102,7 +104,8 @@ export function ruleUnknownTo(version: string, text: string): string | undefined
     unknown("0.4.0", RULE_SINCE_040) ??
     unknown("0.5.0", RULE_SINCE_050) ??
     unknown("0.6.0", RULE_SINCE_060) ??
-    unknown("0.7.0", RULE_SINCE_070)
+    unknown("0.7.0", RULE_SINCE_070) ??
+    unknown("0.8.0", RULE_SINCE_080)
   );
 }
 

@@ -221,11 +221,15 @@ export class SetMember {
    * Hands over the writer role to `successor`, or to the most advanced member. onPause is called first, then onStepDown or
    * onResume.
    */
-  handOver(successor?: string): void {
+  handOver(successor?: string, timeoutMs?: number): void {
     if (!this.#canBeSucceeded()) return;
     // The successor gets the open frame, too. Then no client has to hear that the outcome of its write is unknown.
     if (this.#isLeading) this.#options.log.closeFrame();
-    this.#deliver({ type: "handover", successor });
+    this.#deliver({ type: "handover", successor, timeoutMs });
+  }
+
+  abortHandover(): void {
+    this.#deliver({ type: "abort-handover" });
   }
 
   /** Returns true if another node could take over the role. That needs the coordinator. */

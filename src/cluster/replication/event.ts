@@ -90,7 +90,12 @@ export type Event =
   /** A reader whose lease has lapsed wants to know that this is still the writer. */
   | { readonly type: "confirm"; readonly token: number }
   /** Give the writer role to `successor`, or to the best member by priority and log. */
-  | { readonly type: "handover"; readonly successor: string | undefined }
+  | {
+      readonly type: "handover";
+      readonly successor: string | undefined;
+      readonly timeoutMs?: number | undefined;
+    }
+  | { readonly type: "abort-handover" }
   /** Ask the writer to give its role to this member. */
   | { readonly type: "request-handover" }
   /** A recovery begins: give up the role, and promise `epoch`, which has no writer. */

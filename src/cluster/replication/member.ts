@@ -250,7 +250,10 @@ export class Member {
         this.#writer?.confirm(event.token, nowMs);
         break;
       case "handover":
-        this.#onHandover(event.successor, nowMs);
+        this.#onHandover(event.successor, nowMs, event.timeoutMs);
+        break;
+      case "abort-handover":
+        this.#writer?.abortHandover(nowMs);
         break;
       case "request-handover":
         this.#requestHandover();
@@ -343,11 +346,11 @@ export class Member {
       this.#endClaim("the document was not changed: others came first, or it is out of reach");
   }
 
-  #onHandover(successor: string | undefined, nowMs: number): void {
+  #onHandover(successor: string | undefined, nowMs: number, timeoutMs?: number): void {
     const problem =
       this.#writer === undefined
         ? "this node is not the writer"
-        : this.#writer.beginHandover(successor, nowMs);
+        : this.#writer.beginHandover(successor, nowMs, timeoutMs);
     if (problem !== undefined) this.#context.out.log(`no handover: ${problem}`);
   }
 

@@ -193,7 +193,11 @@ export class Writer {
   }
 
   /** Starts a handover; why it cannot, or undefined. */
-  beginHandover(wanted: string | undefined, nowMs: number): string | undefined {
+  beginHandover(
+    wanted: string | undefined,
+    nowMs: number,
+    timeoutMs = Infinity,
+  ): string | undefined {
     if (this.#phase !== "serving" || this.#handover !== undefined)
       return "this node is not a serving writer";
     const successor = wanted ?? this.#bestSuccessor(nowMs)?.nodeId;
@@ -201,10 +205,15 @@ export class Writer {
     if (successor === undefined || !members.some((each) => each.nodeId === successor))
       return "no other member can take over";
     if (successor === this.#context.nodeId) return "this node is the writer already";
-    const deadlineMs = nowMs + this.#context.options.handoverMs;
+    const deadlineMs = nowMs + Math.min(timeoutMs, this.#context.options.handoverMs);
     this.#handover = { successor, deadlineMs };
     this.#context.out.push({ type: "pause" });
     return undefined;
+  }
+
+  /** Lets the time of a handover run out now. */
+  abortHandover(nowMs: number): void {
+    this.#handover &&= { ...this.#handover, deadlineMs: nowMs };
   }
 
   /** True once the role is given away: the lease is revoked and this is no writer any more. */

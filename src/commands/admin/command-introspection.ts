@@ -26,6 +26,7 @@ import { ReplyWriter } from "../../resp/reply-writer.ts";
 import { replyHelp } from "../shared/help.ts";
 import { MODULES } from "../shared/modules.ts";
 import docsText from "./command-docs.txt" with { type: "text" };
+import { allArguments, type DocsArgument } from "./command-options.ts";
 
 /** The part of ReplyWriter that is needed here. */
 export interface IntrospectionReply {
@@ -203,8 +204,8 @@ export function replyCommandInfo(
 
 let docsLines: Map<string, string> | undefined;
 
-/** Returns the description of a command. That of a subcommand is part of its container's. */
-function docsOf(spec: CommandSpec): JsonMap {
+/** Returns the description of a command without the options of command-options.ts. That of a subcommand is part of its container's. */
+export function baseDocsOf(spec: CommandSpec): JsonMap {
   docsLines ??= new Map(
     docsText
       .trimEnd()
@@ -218,6 +219,18 @@ function docsOf(spec: CommandSpec): JsonMap {
   const docs = withOwnDocs(container, JSON.parse(docsLines.get(container) ?? "{}")) as JsonMap;
   if (spec.container === undefined) return docs;
   return (docs["subcommands"] as JsonMap)[spec.name] as JsonMap;
+}
+
+function withAllOptions(name: string, docs: JsonMap): JsonMap {
+  const all = allArguments(name, docs["arguments"] as DocsArgument[] | undefined);
+  const subcommands = Object.entries((docs["subcommands"] ?? {}) as Record<string, JsonMap>).map(
+    ([each, own]) => [each, withAllOptions(each, own)],
+  );
+  return {
+    ...docs,
+    ...(all.length > 0 && { arguments: all }),
+    ...(subcommands.length > 0 && { subcommands: Object.fromEntries(subcommands) }),
+  };
 }
 
 function replyDocs(reply: IntrospectionReply, docs: JsonMap): void {
@@ -262,6 +275,7 @@ export function replyCommandDocs(
   request: RequestWords,
   reply: IntrospectionReply,
   isShown = ALL,
+  docsOf = (spec: CommandSpec) => withAllOptions(spec.name, baseDocsOf(spec)),
 ): void {
   const specs = new Set<CommandSpec>(request.count === 2 ? TOP_LEVEL_COMMANDS.filter(isShown) : []);
   for (let at = 2; at < request.count; at++) {

@@ -52,25 +52,33 @@ function replyNode(reply: ReplyWriter, node: TopologyNode, zone: string, audienc
  * While a replica set has no writer, one of its replicas takes the first place. It holds commands until there is a writer.
  * Without this the map would have a hole, and stock clients then fail by themselves, or refuse the whole map.
  */
-export function replySlots(
-  { topology }: ClusterContext,
-  reply: ReplyWriter,
-  audience: Audience,
-): void {
-  const runs = topology.value.runs.filter(({ set }) => shownNodes(set).length > 0);
+export function replySlots(cluster: ClusterContext, reply: ReplyWriter, audience: Audience): void {
+  const runs = cluster.topology.value.runs.filter(({ set }) => shownNodes(cluster, set).length > 0);
   reply.array(runs.length);
-  for (const run of runs) replyRun(topology.value, run, reply, audience);
+  for (const run of runs) replyRun(cluster, run, reply, audience);
 }
 
-function shownNodes({ writer, replicas }: TopologySet): readonly TopologyNode[] {
-  const online = replicas.filter((node) => node.health === "online");
+/** Clients read the map right after a writer's death, and Jedis keeps dialling each node that it finds there. */
+function shownNodes(
+  cluster: ClusterContext,
+  { writer, replicas }: TopologySet,
+): readonly TopologyNode[] {
+  const online = replicas.filter(
+    (node) => node.health === "online" && !cluster.isLostWriter(node.id),
+  );
   if (writer !== undefined) return [writer, ...online];
   return online.length > 0 ? online : replicas;
 }
 
-function replyRun(topology: Topology, run: SlotRun, reply: ReplyWriter, audience: Audience): void {
+function replyRun(
+  cluster: ClusterContext,
+  run: SlotRun,
+  reply: ReplyWriter,
+  audience: Audience,
+): void {
   const { start, end } = clientRange(run);
-  const nodes = shownNodes(run.set);
+  const topology = cluster.topology.value;
+  const nodes = shownNodes(cluster, run.set);
   reply.array(2 + nodes.length);
   reply.integer(start);
   reply.integer(end);

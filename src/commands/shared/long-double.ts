@@ -27,6 +27,10 @@ const FRACTION_DIGITS = 17;
 /** Redis refuses longer texts as floats. */
 export const LONG_DOUBLE_TEXT_BYTES_MAX = 5 * 1024 - 1;
 export const ZERO_LONG_DOUBLE: LongDouble = { mantissa: 0n, exponent: 0 };
+export const LONG_DOUBLE_MAX: LongDouble = {
+  mantissa: 2n ** BigInt(MANTISSA_BITS) - 1n,
+  exponent: EXPONENT_MAX,
+};
 
 const DECIMAL = /^[+-]?(?:(\d+)(?:\.(\d*))?|\.(\d+))(?:e([+-]?\d+))?$/i;
 const HEXADECIMAL = /^[+-]?0x(?:([\da-f]+)(?:\.([\da-f]*))?|\.([\da-f]+))(?:p([+-]?\d+))?$/i;

@@ -2,7 +2,7 @@
  * XREAD and XREADGROUP. With BLOCK a command that finds nothing waits, and runs again when one of its keys is written
  * (execution/clients/blocked-clients.ts). It has taken no entry by then, so it may as well run again on another node.
  *
- * Hot: a command that does not wait allocates nothing. The ID and options below are reused by each command.
+ * Hot: a command that neither waits nor claims allocates nothing. The ID and options below are reused by each command.
  */
 
 import { CommandError } from "../../base/reply-errors.ts";
@@ -10,7 +10,9 @@ import { isWord } from "../../execution/arguments.ts";
 import { ElementsMissing } from "../../execution/clients/elements-missing.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import { IN_SCRIPT } from "../../execution/scripts/script-run.ts";
+import type { ReplyWriter } from "../../resp/reply-writer.ts";
 import type { Request } from "../../resp/request.ts";
+import type { StreamEntries } from "../../store/types/streams/entries.ts";
 import { oneMoreDelivery } from "../../store/types/streams/groups.ts";
 import { GREATEST_ID, StreamId } from "../../store/types/streams/keys.ts";
 import type { Stream } from "../../store/types/streams/stream.ts";
@@ -28,9 +30,21 @@ import {
   readStream,
   selectStream,
 } from "./stream-arguments.ts";
-import { beginList, endList, idText, replyEntries, replyEntry, replyId } from "./stream-replies.ts";
+import {
+  beginList,
+  endList,
+  idText,
+  replyDeliveries,
+  replyEntries,
+  replyEntry,
+  replyId,
+} from "./stream-replies.ts";
 
 const NO_WAIT = -1;
+const NO_CLAIM = -1;
+/** Bounds for the pause after which a waiting client looks for idle entries again. */
+const CLAIM_PAUSE_MS_MIN = 50;
+const CLAIM_PAUSE_MS_MAX = 1000;
 /** Most entries for a client that has waited and gave no COUNT. */
 const WOKEN_COUNT = 1000;
 const UNBALANCED =
@@ -56,6 +70,9 @@ class ReadOptions {
   /** Index of the group's name, which the consumer's follows. */
   groupAt = 0;
   needsAck = true;
+  claimIdleMs = NO_CLAIM;
+  /** With CLAIM: the earliest delivery among the entries that are not idle yet. */
+  earliestMs = 0;
   /** Whether the command has written a consumer that found nothing. */
   hasNoted = false;
   firstKey = 0;
@@ -70,6 +87,7 @@ class ReadOptions {
     this.count = this.groupAt = 0;
     this.timeoutMs = NO_WAIT;
     this.needsAck = true;
+    this.claimIdleMs = NO_CLAIM;
     this.hasNoted = false;
     this.resolved = undefined;
     let index = 1;
@@ -107,10 +125,26 @@ class ReadOptions {
       this.groupAt = index + 1;
       return 3;
     }
+    if (isOption(request, index, "claim")) {
+      this.#parseClaim(request, index + 1, store.nowMs);
+      return 2;
+    }
     if (index === request.count || !isWord(request, index, "noack")) throw BAD_SYNTAX;
     this.#requireGroup("NOACK");
     this.needsAck = false;
     return 1;
+  }
+
+  #parseClaim(request: Request, index: number, nowMs: number): void {
+    this.#requireGroup("CLAIM");
+    this.claimIdleMs = numberArgument(
+      request,
+      index,
+      "ERR min-idle-time is not an integer or out of range",
+    );
+    if (this.claimIdleMs < 0)
+      throw new CommandError("ERR min-idle-time must be a positive integer");
+    this.earliestMs = nowMs;
   }
 
   #requireGroup(option: string): void {
@@ -186,19 +220,30 @@ const hasWrittenEnough = ({ store, client }: CommandContext): boolean =>
   client.transaction === undefined &&
   store.unitBytes > store.log.unitBytesMax / 2;
 
-/** Delivers entries from the position on to the group's consumer. */
-const deliver = (context: CommandContext, { entries, group }: Stream): void => {
+const replyClaimed = (
+  reply: ReplyWriter,
+  entries: StreamEntries,
+  idleMs: number,
+  deliveries: number,
+): void => {
+  replyEntry(reply, entries, 2);
+  reply.integer(idleMs);
+  replyDeliveries(reply, deliveries);
+};
+
+/** Delivers entries from the position on to the group's consumer. Returns their number. */
+const deliver = (context: CommandContext, { entries, group }: Stream, countMax: number): number => {
   const { reply, store } = context;
-  const list = beginList(reply);
   let count = 0;
   do {
-    replyEntry(reply, entries);
+    if (options.claimIdleMs === NO_CLAIM) replyEntry(reply, entries);
+    else replyClaimed(reply, entries, 0, 0);
     group.advance(entries.id, options.isRedis74);
     if (options.needsAck) group.assign(entries.id, store.nowMs, 1);
     count++;
-  } while (count < options.count && !hasWrittenEnough(context) && entries.next());
+  } while (count < countMax && !hasWrittenEnough(context) && entries.next());
   if (options.needsAck) group.consumer.activeMs = store.nowMs;
-  endList(reply, list, count);
+  return count;
 };
 
 /** Delivers the consumer's pending entries behind `after` again. */
@@ -222,32 +267,85 @@ const redeliver = (context: CommandContext, { entries, group }: Stream): void =>
   endList(reply, list, count);
 };
 
-/** Replies the key at `keyAt` with its entries. Returns false, and replies nothing, if it has none for the client. */
-const serve = (context: CommandContext, stream: Stream, keyAt: number): boolean => {
-  const { request, reply } = context;
-  const { entries, group, root } = stream;
-  const isHistory = options.isGroup && after.compare(GREATEST_ID) !== 0;
-  if (!isHistory) {
-    if (options.isGroup) after.set(group.lastId);
-    if (after.compare(root.lastId) >= 0 || !after.step(1) || !entries.seek(after)) return false;
-  }
+/** Gives the consumer the group's idle entries, and returns their number. Deleted entries stay pending, as in Redis. */
+const claim = (context: CommandContext, stream: Stream): number => {
+  const { request, reply, store } = context;
+  const { entries, group, idleEntries } = stream;
+  const { pending } = group;
+  const { nowMs } = store;
+  const nameOf = () =>
+    Bun.hash.wyhash(
+      request.latin1(options.groupAt),
+      Bun.hash.wyhash(stream.copyKey(), BigInt(store.database)),
+    );
+  let count = 0;
+  idleEntries.claim(group, nowMs - options.claimIdleMs, nameOf, (id) => {
+    if (!entries.find(id)) return true;
+    if (count === 0) enterConsumer(context, options.groupAt + 1);
+    pending.find(id);
+    replyClaimed(reply, entries, nowMs - pending.deliveredMs, pending.deliveries);
+    group.assign(id, nowMs, oneMoreDelivery(pending.deliveries));
+    group.consumer.activeMs = nowMs;
+    return ++count < options.count && !hasWrittenEnough(context);
+  });
+  options.earliestMs = Math.min(options.earliestMs, idleEntries.earliestMs);
+  return count;
+};
+
+/** Goes to the first entry that the client has not had. Returns false if there is none. */
+const seekNew = ({ entries, group, root }: Stream): boolean => {
+  if (options.isGroup) after.set(group.lastId);
+  return after.compare(root.lastId) < 0 && after.step(1) && entries.seek(after);
+};
+
+const replyKey = ({ request, reply }: CommandContext, keyAt: number): void => {
   if (reply.protocol === 2) reply.array(2);
   reply.bulk(request.bytes, request.starts[keyAt]!, request.ends[keyAt]!);
+};
+
+/** As serve(), for `>` with CLAIM: idle entries come before new ones. */
+const serveClaiming = (context: CommandContext, stream: Stream, keyAt: number): boolean => {
+  const { reply } = context;
+  const start = reply.length;
+  replyKey(context, keyAt);
+  const list = beginList(reply);
+  let count = claim(context, stream);
+  if (count < options.count && seekNew(stream)) {
+    if (count === 0) enterConsumer(context, options.groupAt + 1);
+    count += deliver(context, stream, options.count - count);
+  }
+  if (count === 0) {
+    reply.truncate(start);
+    return false;
+  }
+  endList(reply, list, count);
+  stream.group.save();
+  stream.save();
+  return true;
+};
+
+/** Replies the key at `keyAt` with its entries. Returns false, and replies nothing, if it has none for the client. */
+const serve = (context: CommandContext, stream: Stream, keyAt: number): boolean => {
+  const { reply } = context;
+  const isHistory = options.isGroup && after.compare(GREATEST_ID) !== 0;
+  if (!isHistory && options.claimIdleMs !== NO_CLAIM) return serveClaiming(context, stream, keyAt);
+  if (!isHistory && !seekNew(stream)) return false;
+  replyKey(context, keyAt);
   if (!options.isGroup) {
     replyEntries(context, GREATEST_ID, options.count, 1);
     return true;
   }
   enterConsumer(context, options.groupAt + 1);
   if (isHistory) redeliver(context, stream);
-  else deliver(context, stream);
-  group.save();
+  else endList(reply, beginList(reply), deliver(context, stream, options.count));
+  stream.group.save();
   stream.save();
   return true;
 };
 
 const missing = (context: CommandContext, hasWaited: boolean): ElementsMissing => {
   const { request } = context;
-  const { firstKey, keyCount, timeoutMs } = options;
+  const { firstKey, keyCount, timeoutMs, claimIdleMs } = options;
   const keys: string[] = [];
   const resolved: [number, string][] = [];
   for (let keyAt = firstKey; keyAt < firstKey + keyCount; keyAt++) {
@@ -256,7 +354,12 @@ const missing = (context: CommandContext, hasWaited: boolean): ElementsMissing =
       resolved.push([keyAt + keyCount, idText(selectStream(context, keyAt).open().root.lastId)]);
   }
   const group = options.isGroup ? request.latin1(options.groupAt) : undefined;
-  return new ElementsMissing(keys, timeoutMs, true, resolved, group);
+  if (claimIdleMs === NO_CLAIM) return new ElementsMissing(keys, timeoutMs, true, resolved, group);
+  // Only clients with the same idle time find the same entries. No name of a group has this character.
+  const claiming = new ElementsMissing(keys, timeoutMs, true, resolved, `${group}…${claimIdleMs}`);
+  const dueMs = options.earliestMs + claimIdleMs - context.store.nowMs;
+  claiming.retryMs = Math.max(CLAIM_PAUSE_MS_MIN, Math.min(dueMs, CLAIM_PAUSE_MS_MAX));
+  return claiming;
 };
 
 /** Serves all keys. Returns how many have entries. */
@@ -305,7 +408,9 @@ const read = (context: CommandContext, isGroup: boolean): void => {
   const hasWaited = mayWait && server.blockedClients.isWaiting(client);
   const list = beginList(reply, true);
   const served =
-    hasWaited && !options.isRedis74 ? serveWoken(context) : serveAll(context, hasWaited);
+    hasWaited && !options.isRedis74 && options.claimIdleMs === NO_CLAIM
+      ? serveWoken(context)
+      : serveAll(context, hasWaited);
   if (served > 0) {
     endList(reply, list, served);
     return;

@@ -72,10 +72,10 @@ export const replyDeliveries = (reply: ReplyWriter, deliveries: number): void =>
   else reply.bigInteger(exactDeliveries(deliveries));
 };
 
-/** Replies the entry at the position. Looks it up before it writes anything. */
-export const replyEntry = (reply: ReplyWriter, entries: StreamEntries): void => {
+/** Replies the entry at the position. Looks it up before it writes anything. The caller adds `further` elements. */
+export const replyEntry = (reply: ReplyWriter, entries: StreamEntries, further = 0): void => {
   const count = entries.openBody();
-  reply.array(2);
+  reply.array(2 + further);
   replyId(reply, entries.id);
   reply.array(count);
   for (let index = 0; index < count; index++) {

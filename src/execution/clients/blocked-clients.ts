@@ -42,6 +42,8 @@ interface Place {
   readonly group: ElementsMissing["group"];
   /** Whether the command is about to run by itself. */
   isAwake: boolean;
+  /** For ElementsMissing.retryMs of the last run. */
+  retry: Timer | undefined;
 }
 
 interface Wait extends Place, WaitTerms {
@@ -117,6 +119,7 @@ export class BlockedClients {
     const known = this.#waits.get(client);
     if (known !== undefined) {
       known.passesOn = missing.passesOn;
+      this.#retryAfter(known, missing.retryMs);
       if (known.isAwake) {
         this.#sleep(known);
         known.parked = Promise.withResolvers();
@@ -138,7 +141,9 @@ export class BlockedClients {
       passesOn: false,
       group: missing.group,
       isAwake: false,
+      retry: undefined,
     };
+    this.#retryAfter(wait, missing.retryMs);
     this.#waits.set(client, wait);
     this.#enqueue(wait);
     client.unblock = (outcome) => this.#answer(wait, outcome);
@@ -155,7 +160,7 @@ export class BlockedClients {
 
   /** Queues a client of another node. `onTurn` is called when its command should run again. */
   addStandIn(
-    { keys, passesOn, group }: ElementsMissing,
+    { keys, passesOn, group, retryMs }: ElementsMissing,
     database: number,
     isWrite: boolean,
     onTurn: () => void,
@@ -169,14 +174,17 @@ export class BlockedClients {
       isWrite,
       seenWrite: this.#writes,
       onTurn,
+      retry: undefined,
     };
+    this.#retryAfter(standIn, retryMs);
     this.#standIns++;
     this.#enqueue(standIn);
     return standIn;
   }
 
   /** Called when the stand-in's command has found nothing again. */
-  keepStandIn(standIn: StandIn, { passesOn }: ElementsMissing): void {
+  keepStandIn(standIn: StandIn, { passesOn, retryMs }: ElementsMissing): void {
+    this.#retryAfter(standIn, retryMs);
     standIn.passesOn = passesOn;
     standIn.seenWrite = this.#writes;
     if (standIn.isAwake) this.#sleep(standIn);
@@ -294,6 +302,12 @@ export class BlockedClients {
     return standIn.isAwake ? !standIn.isWrite : standIn.passesOn;
   }
 
+  #retryAfter(wait: Wait | StandIn, ms: number | undefined): void {
+    if (ms === undefined) return;
+    wait.retry?.cancel();
+    wait.retry = this.#clock.after(ms, () => this.#wake(wait));
+  }
+
   /** The session runs the command once `reason` has resolved. */
   #wake(wait: Wait | StandIn, reason?: Promise<void>): void {
     if (wait.isAwake) return;
@@ -332,6 +346,7 @@ export class BlockedClients {
   }
 
   #dequeue(wait: Wait | StandIn): void {
+    wait.retry?.cancel();
     for (const key of wait.keys) {
       const queue = this.#queues.get(key)!;
       queue.delete(wait);

@@ -14,6 +14,8 @@ export class ElementsMissing {
   readonly resolved: ResolvedArguments;
   /** The consumer group of the command. If one of its clients finds nothing at a key, the others need not look. */
   readonly group: string | undefined;
+  /** The command runs again after this time, even if no key is written. */
+  retryMs: number | undefined = undefined;
 
   constructor(
     keys: readonly string[],

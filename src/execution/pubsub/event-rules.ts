@@ -182,6 +182,7 @@ const RULES: readonly (readonly [commands: string, rule: EventRule])[] = [
   ["setrange", written("$", "setrange")],
   ["incr decr incrby decrby", always("$", "incrby")],
   ["incrbyfloat", always("$", "incrbyfloat")],
+  ["increx", none],
   ["setbit bitfield", written("$", "setbit")],
   ["bitop", stored("$", "set")],
   ["pfadd", counted("$", "pfadd")],

@@ -4,7 +4,6 @@ const ADMIN = "admin slow dangerous";
 
 /** The categories of each, by printed name. */
 export const ABSENT_COMMANDS: Readonly<Record<string, string>> = {
-  failover: ADMIN,
   lolwut: "read fast",
   "module|load": ADMIN,
   "module|loadex": ADMIN,

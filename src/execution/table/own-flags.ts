@@ -27,7 +27,7 @@ export const keepsArguments = among(`watch migrate subscribe psubscribe ssubscri
 /** These lack the flag `fast`, but are too frequent for each call to be timed. */
 export const isFrequent = among("set setex psetex del ping echo subscribe unsubscribe");
 
-export const isAfterRedis70 = among(`delex delifeq digest msetex
+export const isAfterRedis70 = among(`delex delifeq digest increx msetex
   client|no-touch client|setinfo cluster|myshardid waitaof hexpire hexpireat hexpiretime
   hgetdel hgetex hpersist hpexpire hpexpireat hpexpiretime hpttl hsetex httl
   xackdel xcfgset xdelex xidmprecord xnack`);
@@ -39,7 +39,7 @@ export const controlsFeeds = among("feed|open feed|mark feed|release feed|close 
 /** These show data, although neither their keys nor their flags say so. */
 export const isUnflaggedRead = among(`exec feed|list cluster|countkeysinslot cluster|getkeysinslot
   function|dump function|list function|stats ft.search ft.aggregate ft.tagvals ft.info ft._list ft._read
-  ft.explain ft.explaincli`);
+  ft.explain ft.explaincli ft.aliaslist`);
 export const onlyDeletes = among(
   "del unlink migrate getdel delex delifeq xtrim flushdb flushall ft.dropindex",
 );
@@ -192,7 +192,7 @@ export const changesIndexes =
   ft._createifnx ft._alterifnx ft._dropindexifx ft._aliasaddifnx ft._aliasdelifx`);
 export const trustsNodes = among("cluster|functions bgsave ft._read ft._write");
 export const isDrastic =
-  among(`flushall flushdb swapdb shutdown debug replicaof slaveof script|flush function|flush function|restore
+  among(`flushall flushdb swapdb shutdown debug failover replicaof slaveof script|flush function|flush function|restore
   ft.dropindex acl|deluser acl|load client|kill client|pause cluster|failover cluster|forget cluster|leave cluster|mode cluster|recover`);
 const isOnNode =
   among(`client client|* memory memory|* cluster cluster|* asking auth hello readonly readwrite

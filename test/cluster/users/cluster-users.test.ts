@@ -123,7 +123,14 @@ describe("a cluster without users", () => {
     expect(() => set("+client|reads")).toThrow("does not know the rule '+client|reads'");
     world.forget(2);
     world.register(2, "0.5.0");
-    for (const rule of ["-json.debug|memory", "+bf.add|k", "+ft.search|i", "-compact"])
+    for (const rule of [
+      "-json.debug|memory",
+      "+bf.add|k",
+      "+ft.search|i",
+      "-compact",
+      "+increx|k",
+      "-feed|release",
+    ])
       expect(() => set(rule)).toThrow(`does not know the rule '${rule}'`);
     set("+@json -bf.add");
     set("+@all -feed");

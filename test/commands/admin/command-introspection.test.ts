@@ -2,6 +2,7 @@
  * COMMAND and HELP against what Redis answers. test/golden/command-digests.txt has, for every command, digests of
  * Redis's replies to COMMAND INFO and COMMAND DOCS in RESP2 and RESP3; of containers, the part before their
  * subcommands, which dkv has fewer of and Redis in no fixed order. (Digests, because the replies take 400 kB.)
+ * The options of later releases are left out here: command-options.test.ts has them.
  *
  *     DKV_COMPAT_TARGET=redis   compares with a running redis-server 7.0 instead: differences become visible
  *     DKV_REWRITE_GOLDEN=1      writes the digests anew from redis-server
@@ -11,6 +12,7 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { ADDED } from "../../../scripts/commands/added-commands.ts";
 import {
+  baseDocsOf,
   replyCommand,
   replyCommandCount,
   replyCommandDocs,
@@ -72,7 +74,7 @@ function dispatch(words: Words, reply: ReplyWriter): void {
   } else if (spec.name === "command") replyCommand(reply);
   else if (spec.name === "command|count") replyCommandCount(reply);
   else if (spec.name === "command|info") replyCommandInfo(request, reply);
-  else if (spec.name === "command|docs") replyCommandDocs(request, reply);
+  else if (spec.name === "command|docs") replyCommandDocs(request, reply, undefined, baseDocsOf);
   else if (spec.name === "command|list") replyCommandList(request, reply);
   else if (spec.name.endsWith("|help")) replyHelp(spec.container!, reply);
   else replyCommandKeys(request, reply, spec.name === "command|getkeysandflags");

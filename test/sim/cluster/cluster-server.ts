@@ -272,6 +272,8 @@ export class ClusterServer {
         checkpoints: () => node.checkpoints,
         isSpare: () => node.isSpare,
       }),
+      handOver: () => undefined,
+      abortHandover: () => undefined,
       requestHandover: () => undefined,
       takeOver: () => Promise.resolve(undefined),
       forgetNode: () => Promise.resolve(undefined),
@@ -286,6 +288,7 @@ export class ClusterServer {
         if (!isHeld && node.member?.isServing === true) this.#options.observer.onAnswer(this, slot);
         return isHeld;
       },
+      isLostWriter: () => false,
       unservedMs: () => 0,
       heldSlotsChanged: () => node.mover!.heldSlotsChanged(),
     };

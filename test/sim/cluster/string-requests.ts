@@ -28,7 +28,11 @@ export function commandOf(key: string, call: StringCall): Command {
     case "del":
       return oneOf(key, ["DEL", key], ["DELEX", key, "IFNE", NEVER]);
     case "incr":
-      return ["INCRBY", key, `${call.by}`];
+      return oneOf(
+        `${key}${call.by}`,
+        ["INCRBY", key, `${call.by}`],
+        ["INCREX", key, "BYINT", `${call.by}`],
+      );
     case "append":
       return ["APPEND", key, call.value];
   }
@@ -40,6 +44,7 @@ export function resultOf(call: StringCall, value: ReplyValue): StringResult {
     case "look":
       return value as string | null;
     case "incr":
+      return (Array.isArray(value) ? value[0] : value) as number;
     case "append":
       return value as number;
     case "set":

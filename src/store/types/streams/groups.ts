@@ -180,6 +180,11 @@ export class PendingEntry {
     return this.id.step(1) && this.seek(this.id, consumer);
   }
 
+  /** As next() of the whole group, but faster. REQUIRES: no pending entry has changed since the last move. */
+  nextUnchanged(): boolean {
+    return this.tree.next() && this.#show();
+  }
+
   last(): boolean {
     return this.tree.last() && this.#show();
   }

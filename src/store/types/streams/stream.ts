@@ -7,6 +7,7 @@
  *
  * Hot: allocates nothing.
  */
+
 import { RecordType } from "../../../base/record/record.ts";
 import type { RecordView } from "../../../lsm/keys/order-key.ts";
 import { optionalParts } from "../../records/long-keys.ts";
@@ -18,6 +19,7 @@ import { PageContent } from "../collections/page.ts";
 import { contentOf } from "../collections/root.ts";
 import { StreamEntries } from "./entries.ts";
 import { ConsumerGroup } from "./groups.ts";
+import { IdleEntries } from "./idle-entries.ts";
 import { StreamPages } from "./stream-pages.ts";
 import { StreamRoot } from "./stream-root.ts";
 
@@ -38,6 +40,7 @@ export class Stream {
   readonly root = new StreamRoot();
   readonly pages: StreamPages;
   readonly entries: StreamEntries;
+  readonly idleEntries = new IdleEntries();
   readonly group: ConsumerGroup;
   /** A key that does not exist is shown as an empty stream. */
   exists = false;
