@@ -7,7 +7,8 @@
  *     named (LIB-NAME, HELLO 3), or has
  *     asked for its CLIENT ID            forwarded; a cluster client gets MOVED once when a slot has a new writer
  *     nameless                           MOVED once per slot. It is forwarded if its address misses the slot again within
- *                                        a second: some clients cannot learn, and a pool repeats the command on any connection
+ *                                        a second: some clients cannot learn, and a pool repeats the command on any connection.
+ *                                        A connection that keeps missing by Redis's hash is a library's, and is forwarded
  *
  * A cluster client is one that has read the map (map-readers.ts). It would not hear of a new writer otherwise: the MOVED
  * makes it read the map again, or note the new writer. The MOVED is sent only
@@ -118,7 +119,7 @@ export class Redirects {
     if (this.#wasTold(client, slot)) return false;
     // MOVED would make EXEC fail.
     if (client.transaction !== undefined) return false;
-    if (!isNamed(client)) return true;
+    if (!isNamed(client)) return this.isLeaving || !this.#isNamelessLibrary(client, set);
     return this.isLeaving || this.#shouldLearnWriter(client, set.writer.id);
   }
 
@@ -235,6 +236,19 @@ export class Redirects {
     if (isNamed(client)) return false;
     const toldMs = this.#toldAddresses.get(placeOf(client, slot));
     return toldMs !== undefined && this.#clock.monotonicMs() - toldMs <= ADDRESS_TOLD_MS;
+  }
+
+  /**
+   * Returns true for a cluster client that knows the set's writer, and misses it only because of its hash. A reader of the map at
+   * its address is no proof: redis-cli and clients with dkv's hash may run there, too.
+   */
+  #isNamelessLibrary(client: RoutedClient, set: TopologySet): boolean {
+    const { id, topology } = this.#node;
+    if (client.routing?.isReadonly === true || set === topology.value.setOf(id)) return false;
+    if (!this.#mapReaders.has(client) || this.#isNewWriter(client, set.writer!.id)) return false;
+    this.#checkMapUse(client);
+    const { ignoresMap, mappedCommands } = client.routing!;
+    return !ignoresMap && mappedCommands > MAPPED_COMMANDS_MIN;
   }
 
   /** Returns true if the client is a cluster client that should get MOVED now to learn of a new writer. */

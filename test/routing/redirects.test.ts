@@ -143,3 +143,27 @@ test(
   },
   TIMEOUT_MS,
 );
+
+test(
+  "a connection without a name is forwarded once it has shown that it follows the map",
+  async () => {
+    const guessOf = (key: string) => clientSlotOf(Buffer.from(key)) >> 4;
+    const keys = Array.from({ length: 60 }, (_, i) => cluster.keyOf(1, i));
+    const byGuess = Map.groupBy(keys, (key) => cluster.ownerOfSlot(guessOf(key)));
+    const guided = byGuess.get(0)!.slice(0, 12);
+    const countMoved = async (sent: readonly string[]) => {
+      const connection = await fixture.connect();
+      let count = 0;
+      for (const key of sent) {
+        cluster.clock.shiftMs += 5001;
+        if ((await ask(connection, `GET ${key}`))[0]!.startsWith("-MOVED")) count++;
+      }
+      return count;
+    };
+    expect(await countMoved(guided)).toBe(12);
+    await ask(await fixture.connect(), "CLUSTER NODES");
+    expect(await countMoved(guided)).toBe(8);
+    expect(await countMoved([byGuess.get(1)![0]!, ...guided])).toBe(13);
+  },
+  TIMEOUT_MS,
+);

@@ -84,10 +84,9 @@ export function knowsReadIndex(version: string): boolean {
   return compareVersions(version, "0.5.0") >= 0;
 }
 
-const RULE_FOR_COMPACT = /(?<= "?)[+-]compact(\|[^ )]*)?(?=[ )]|$)/;
-/** An older version takes the names of these commands, but no subcommand and no first argument. */
 const RULE_SINCE_080 =
-  /(?<= "?)[+-](feed\|release(?=[ )]|$)|(increx|ft\.(aliaslist|tagvals))\|[^ )]*)/;
+  /(?<= "?)[+-]((compact|feed\|release)(?=[ )]|$)|(compact|increx|ft\.(aliaslist|cursor|explain(cli)?|tagvals))\|[^ )]*)/;
+/** An older version takes the names of these commands, but no subcommand and no first argument. */
 const RULE_SINCE_070 = /(?<= "?)[+-]ft\.\w+\|[^ )]*/;
 const RULE_SINCE_060 = /(?<= "?)[+-](bf|json)\.\w+\|[^ )]*/;
 const RULE_SINCE_050 = /(?<= "?)[+-]client\|reads(?=[ )]|$)/;
@@ -100,7 +99,6 @@ export function ruleUnknownTo(version: string, text: string): string | undefined
   const unknown = (since: string, rule: RegExp) =>
     compareVersions(version, since) < 0 ? rule.exec(text)?.[0] : undefined;
   return (
-    unknown("0.8.0", RULE_FOR_COMPACT) ??
     unknown("0.4.0", RULE_SINCE_040) ??
     unknown("0.5.0", RULE_SINCE_050) ??
     unknown("0.6.0", RULE_SINCE_060) ??
