@@ -140,6 +140,8 @@ async function eviction(options: EvictionOptions): Promise<number> {
   const start = (kind = targetKind(options.target)) =>
     workspace.start(kind, { fsync: "everysec", maxmemory });
   const cache = await start();
+  // The values would shrink to nothing. Older versions refuse this, and do not compress.
+  await command(cache.port, "CONFIG", "SET", "engine-compression", "none").catch(() => undefined);
   await command(
     cache.port,
     "CONFIG",

@@ -16,6 +16,7 @@ import { consoleCommand } from "./console.ts";
 import { cpuCommand } from "./cpu/cpu.ts";
 import { diskCommand } from "./disk/disk.ts";
 import { fillCommand } from "./disk/fill.ts";
+import { tablesCommand } from "./disk/tables.ts";
 import { evictionCommand } from "./eviction.ts";
 import { expiryCommand } from "./expiry.ts";
 import { followCommand } from "./follow.ts";
@@ -67,6 +68,7 @@ const COMMANDS = [
   largeCommand,
   diskCommand,
   fillCommand,
+  tablesCommand,
   clusterCommand,
   setsCommand,
   consoleCommand,

@@ -103,14 +103,21 @@ interface Sample extends Figures {
 }
 
 async function fill(server: ServerProcess, values: number): Promise<void> {
-  const value = randomBytes(VALUE_BYTES);
+  // Equal values in one block would be compressed.
+  const pool = Array.from({ length: 10_007 }, () => randomBytes(VALUE_BYTES));
+  const value = (at: number): Buffer => pool[at % pool.length]!;
   const digits = (number: number): string => String(number).padStart(12, "0");
   const hashes = hashCount(values);
   await pipeline(server.port, stringCount(values), (at) =>
-    encodeCommand(["SET", `key:${digits(at)}`, value]),
+    encodeCommand(["SET", `key:${digits(at)}`, value(at)]),
   );
   await pipeline(server.port, hashes ** 2, (at) =>
-    encodeCommand(["HSET", `hash:${digits(Math.floor(at / hashes))}`, digits(at % hashes), value]),
+    encodeCommand([
+      "HSET",
+      `hash:${digits(Math.floor(at / hashes))}`,
+      digits(at % hashes),
+      value(at),
+    ]),
   );
   await server.settle(SETTLE_MS, values / 2000);
 }

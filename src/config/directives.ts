@@ -341,9 +341,9 @@ const ENGINE = {
     default: "10",
     help: "Bits per key in the filters of tables.",
   }),
-  "engine-compression": fixed("engine", choice("none", "zstd"), {
-    default: "none",
-    help: "Compression of blocks in the last level.",
+  "engine-compression": settable("engine", choice("none", "lz4", "zstd"), {
+    default: "lz4",
+    help: "Compression of blocks that shrink: lz4 in all levels but level 0, zstd in the last one. A change reaches existing tables in the background.",
   }),
   "engine-level0-trigger": fixed("engine", integer({ min: 1, max: 64 }), {
     default: "4",

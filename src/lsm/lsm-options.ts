@@ -14,6 +14,8 @@ export interface LsmOptions extends DiskRoomOptions {
   clockMs(): number;
   readonly hashSeed: HashSeed;
   readonly tuning?: Partial<LsmTuning>;
+  /** Returns the current setting, in place of that in `tuning`. Without it, as in a restore, no table counts as outdated. */
+  readonly compression?: (() => LsmTuning["compression"]) | undefined;
   /** A failure outside any call, or one that a call rejects with too: nothing works after it. */
   onError(error: Error): void;
 }

@@ -17,7 +17,7 @@ import { FarParts } from "./compaction/far-parts.ts";
 import type { FullOutcome } from "./compaction/full-compaction.ts";
 import { MergeDebt } from "./compaction/merge-debt.ts";
 import { ITERATOR_LOOKUPS, WriteBurst } from "./compaction/write-burst.ts";
-import type { RecordIterator } from "./keys/iterator.ts";
+import type { NameSearch, RecordIterator } from "./keys/iterator.ts";
 import type { KeyQuery, RecordView } from "./keys/order-key.ts";
 import type { LsmOptions } from "./lsm-options.ts";
 import { type ExpirySummary, summarizeExpiry } from "./manifest/expiry-summary.ts";
@@ -35,6 +35,7 @@ import {
 import { bytesOfSources, type FlushSource, logBytesOf } from "./memtable/flush-source.ts";
 import type { BlockCache } from "./table/block-cache.ts";
 import type { ReadPace } from "./table/read-pace.ts";
+import { TableLayout } from "./table/table-layout.ts";
 import type { TableMemory } from "./table/table-memory.ts";
 import { FindStatus } from "./table/table-reader.ts";
 import type { OutputOptions } from "./table/table-writer.ts";
@@ -87,6 +88,7 @@ export class Lsm {
   readonly #burst: WriteBurst;
   readonly #loads = new BlockLoads();
   readonly #flushProgress = newProgress();
+  readonly layout: TableLayout;
   readonly debt: MergeDebt;
   readonly sweeps: TableSweeps;
   readonly farParts: FarParts;
@@ -101,6 +103,7 @@ export class Lsm {
   #flushing = false;
   #flushCount = 0;
   #flushBytesWritten = 0;
+  #isResting = false;
   #closing = false;
 
   private constructor(options: LsmOptions) {
@@ -116,6 +119,10 @@ export class Lsm {
       onInstalled: () => this.#onInstalled(),
       onUnused: (tableId) => this.#forget(tableId),
     });
+    this.layout = new TableLayout(
+      () => options.compression?.() ?? this.#tuning.compression,
+      this.tables.map((table) => this.#tables.version.reader(table).properties),
+    );
     this.#baseCounts = countsOf(this.#tables.state);
     this.#deletions.setCommitted(this.#tables.state.rangeDeletions);
     this.sweeps = new TableSweeps(options, this.#tuning, this.#tables);
@@ -134,6 +141,9 @@ export class Lsm {
       deletions: this.#deletions,
       ...options,
       tuning: this.#tuning,
+      // A busy store merges level 0 soon anyway.
+      isOutdated: (table, level) =>
+        (level > 0 || this.#isResting) && this.#isOutdated(table, level),
       outputOptions: (level, bytes, cuts) => this.#outputOptions(level, bytes, cuts),
       onError: (error) => this.#onError(error),
     });
@@ -290,13 +300,13 @@ export class Lsm {
    * The newest version of every (key, sub-key) in the tables, tombstones included, hidden ones not. Not positioned
    * before seek(). Valid for this turn only; any call may throw ColdReadError. `isGone`: slots of which everything is hidden.
    */
-  iterator(isGone: (slot: number) => boolean = () => false): RecordIterator {
+  iterator(isGone: (slot: number) => boolean = () => false, names?: NameSearch): RecordIterator {
     const { version } = this.#tables;
     const deletions = this.#deletions.inForce;
     this.#burst.lookupCount += ITERATOR_LOOKUPS;
     // A deletion of all keys hides whole tables until its frame is durable: passing over every record would take long.
     const isHidden = (table: TableMeta) => deletions.some((deletion) => hidesAll(deletion, table));
-    const source = version.iterator(deletions.length === 0 ? undefined : isHidden);
+    const source = version.iterator(deletions.length === 0 ? undefined : isHidden, names);
     return new VisibleIterator(source, this.#deletions.hidden, isGone, async (cold) => {
       // Another version has other blocks: the caller starts again and finds out which.
       if (this.#tables.version !== version) return;
@@ -438,6 +448,7 @@ export class Lsm {
    */
   maintain(space: Space = "busy", roomBytes = 0): void {
     this.#burst.look(space === "busy" ? roomBytes : 0, this.#tables.state.levels);
+    this.#isResting = space === "resting";
     this.#compactor.maintain(space);
     this.#surveyFarParts();
   }
@@ -452,6 +463,16 @@ export class Lsm {
         this.unpin();
         this.#compactor.schedule();
       });
+  }
+
+  #isOutdated(table: TableMeta, level: number): boolean {
+    if (this.#options.compression === undefined) return false;
+    return this.layout.isOutdated(this.#tables.version.reader(table).properties, level);
+  }
+
+  /** Whether a merge into the last level would give a table of level 0 another layout. */
+  get isLevel0Outdated(): boolean {
+    return this.#tables.state.levels[0]!.some((table) => this.#isOutdated(table, LEVEL_COUNT - 1));
   }
 
   /** Whether a merge is due that the disk has no room for. */
@@ -563,7 +584,7 @@ export class Lsm {
   }
 
   #outputOptions(level: number, inputBytes: number, cuts: readonly number[]): OutputOptions {
-    const { targetTableBytes, blockBytes, filterBitsPerKey, compression } = this.#tuning;
+    const { targetTableBytes, blockBytes, filterBitsPerKey } = this.#tuning;
     const partitions = this.#burst.flushPartitions(inputBytes);
     const tableIdCount =
       Math.ceil(inputBytes / targetTableBytes) * 2 + partitions + cuts.length + SPARE_TABLE_IDS;
@@ -576,8 +597,8 @@ export class Lsm {
       cuts: [...cuts, ...this.fixedCuts].sort((a, b) => a - b),
       blockBytes,
       filterBitsPerKey: level === 0 ? this.#burst.flushFilterBits : filterBitsPerKey,
-      // Data above the last level is rewritten soon: only there does packing pay.
-      compression: level === LEVEL_COUNT - 1 ? compression : "none",
+      compression: this.layout.compressionOf(level),
+      format: this.layout.format,
       unsyncedBytesMax: this.#tuning.unsyncedBytesMax,
       level,
       clockMs: this.#options.clockMs(),

@@ -101,6 +101,10 @@ export async function openStore(options: OpeningOptions): Promise<OpenedStore> {
     ...recoveryTarget({ segments, lsm, replay }, replica, options.replication),
     onProgress: (done, total) => options.onRecovering(done, total),
   });
+  const onFormat = (format: number) => {
+    raiseFormat(fileSystem, directory, format);
+    lsm.layout.follow(format);
+  };
   log = new Log(fileSystem, walDirectory, {
     seed,
     position: recovered.position,
@@ -108,10 +112,12 @@ export async function openStore(options: OpeningOptions): Promise<OpenedStore> {
     epochs: recovered.epochs,
     firstSendable: recovered.firstSendable,
     segmentRecordsMax: segmentRecordsMax(segmentBytes),
-    onFormat: (format) => raiseFormat(fileSystem, directory, format),
+    onFormat,
   });
   // A checkpoint of another node may have a later format than this directory had.
-  raiseFormat(fileSystem, directory, recovered.position.format);
+  onFormat(log.format);
+  // Tables may be ahead of the last frame, and only the log's format keeps them from older nodes.
+  log.raiseFormat(lsm.layout.format);
   commitDeletions(lsm, [...deletions, ...replay.takeDeletions()]);
   await goOn(log, segments, lsm, replica);
   // Recovery relies on the name of a log's first file.
@@ -152,6 +158,7 @@ function openTables(options: StoreOptions, seed: HashSeed): Lsm {
     clockMs: () => clock.wallMs(),
     hashSeed: seed,
     tuning: options.tuning,
+    compression: options.compression,
     onError: (error) => options.onFatal(error),
     spareDiskBytes: () => options.minFreeDiskBytes() * SPARE_SHARE,
     onDiskFull: (error) => options.onDiskFull?.(error),

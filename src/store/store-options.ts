@@ -41,6 +41,8 @@ export interface StoreOptions {
   /** Most bytes that one unit may write, if that is more than a segment (log/wide-units.ts). */
   readonly unitBytesMax?: number;
   readonly tuning: Partial<LsmTuning>;
+  /** Returns the current setting, in place of that in `tuning`. Without it, as in a restore, no table counts as outdated. */
+  readonly compression?: () => LsmTuning["compression"];
   /** Free disk space below which writes are refused. */
   readonly minFreeDiskBytes: () => number;
   /** Returns the current settings. Without it, the disk is the only limit and no key is evicted. */

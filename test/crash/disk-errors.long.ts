@@ -193,7 +193,8 @@ describe.skipIf(whyNoMount !== "")(`a full disk${whyNoMount}`, () => {
     "merges without room wait for it: dkv lives, is started again, and answers what it has",
     async () => {
       const directory = join(disk, "merges");
-      const options = { directory, arguments: ["--appendfsync", "no", "--min-free-disk", "12mb"] };
+      const flags = "--appendfsync no --min-free-disk 12mb --engine-compression none";
+      const options = { directory, arguments: flags.split(" ") };
       const ballast = join(disk, "ballast");
       let server = await DkvProcess.start(options);
       let connection = await RawConnection.open(server.port);

@@ -7,7 +7,9 @@
  * format-4.tar.gz: made by commit 040ac57c from format-3.tar.gz, and killed. It got XADD jobs 1-0 a b, XGROUP CREATE jobs g 0,
  * XREADGROUP GROUP g c STREAMS jobs >, and XNACK jobs g FAIL IDS 1 1-0, all in database 1.
  * format-5.tar.gz: made by commit bdf1cff8, and killed. It got JSON.SET doc $ {"n":1} and BF.ADD filter x.
+ * format-6.tar.gz: made by commit a1d8f5f6 with --engine-segment-bytes 1mb from format-6-commands.ts, and killed.
  */
+
 import { afterEach, expect, test } from "bun:test";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -16,6 +18,7 @@ import { until } from "../support/dkv-cluster.ts";
 import { ManagedDkv, runCommand, runDkv } from "../support/managed-dkv.ts";
 import { FAR_MS, FIELDS, LONG_STRING, MEMBERS } from "./format-2-commands.ts";
 import { LONG_MEMBER, NAMES } from "./format-3-commands.ts";
+import { IN_LOG, IN_TABLES, vectorOf } from "./format-6-commands.ts";
 
 let dkv: ManagedDkv | undefined;
 afterEach(() => dkv?.dispose());
@@ -209,4 +212,41 @@ test("a directory of format 5 opens whole, and has format 6 only once it has an 
     async () => `${await ask("FT.SEARCH i @n:[1] NOCONTENT")}` === "1,doc",
   );
   client.disconnect();
+}, 120_000);
+
+async function expectFormat6Keys(client: Redis): Promise<void> {
+  const search = async (index: string, query: string, ...rest: (string | Buffer)[]) =>
+    `${await client.call("FT.SEARCH", index, query, "NOCONTENT", ...rest, "DIALECT", 2)}`;
+  const items = [...IN_TABLES, ...IN_LOG].filter(
+    ([name, key]) => name === "HSET" && key !== "item:10",
+  );
+  expect((await client.keys("item:*")).sort()).toEqual(items.map(([, key]) => `${key}`).sort());
+  // 0.7.0 gave this cursor after 200 of the 520 keys.
+  expect((await client.scan("1672554217472", "MATCH", "*:*", "COUNT", 1000))[1]).toHaveLength(320);
+  expect(await search("items", "run shoe", "LIMIT", "0", "0")).toBe("51");
+  expect(await search("items", "@color:{red} @price:[497 501]", "SORTBY", "price")).toBe(
+    "2,item:498,item:500",
+  );
+  expect(await search("docs", "@tags:{b} @n:[1]")).toBe("1,doc:1");
+  for (const field of ["flat", "near"])
+    expect(
+      await search("items", `*=>[KNN 1 @${field} $v]`, "PARAMS", "2", "v", vectorOf(10.2)),
+    ).toBe("1,item:11");
+}
+
+test("a directory of format 6 opens whole, and has format 7 once it has grown", async () => {
+  const server = await startOn("format-6.tar.gz");
+  let client = new Redis(server.port, { protocol: 2 });
+  await expectFormat6Keys(client);
+  expect(formatOf(server)).toBe(6);
+  for (let n = 0; n < 20; n++) await client.set(`long${n}`, Buffer.alloc(1 << 20));
+  await until("the format is raised", async () => formatOf(server) === 7);
+  client.disconnect();
+  await server.kill();
+  await server.restart();
+  client = new Redis(server.port, { protocol: 2 });
+  await expectFormat6Keys(client);
+  client.disconnect();
+  expect(await server.terminate()).toBe(0);
+  expect(await runDkv(["check", server.directory])).toMatchObject({ exitCode: 0 });
 }, 120_000);

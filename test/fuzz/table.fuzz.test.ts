@@ -2,8 +2,10 @@
  * A damaged table: whatever happens to its bytes, every read gives the right data, says absent for what is absent, or
  * throws CorruptionError. Runs: DKV_FUZZ_RUNS (default 60); a failure prints its seed.
  */
+
 import { expect, test } from "bun:test";
 import { CorruptionError } from "../../src/base/errors.ts";
+import { NAMES_FORMAT } from "../../src/base/record/formats.ts";
 import { fingerprintOf, isLiveType, RecordView } from "../../src/lsm/keys/order-key.ts";
 import { KeyState } from "../../src/lsm/table/fingerprint-column.ts";
 import { FindStatus, type TableReader } from "../../src/lsm/table/table-reader.ts";
@@ -124,7 +126,8 @@ test(
       const random = seededRandom(seed);
       const records = randomRecords(seed, 20 + random(200));
       const { file, properties } = buildTable(records, {
-        compression: random(2) === 0 ? "zstd" : "none",
+        compression: (["lz4", "zstd", "none"] as const)[run % 3]!,
+        format: run % 6 < 4 ? NAMES_FORMAT : 1,
         blockBytes: 256 << random(5),
       });
       for (let i = 0; i < DAMAGES_PER_TABLE; i++) {

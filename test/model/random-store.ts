@@ -23,7 +23,7 @@ export const shape = fc.record({
     partitions: fc.constantFrom(1, 4),
     filterBitsPerKey: fc.constantFrom(0, 10),
     manifestBytes: fc.constantFrom(2 * KIB, MIB),
-    compression: fc.constantFrom("none" as const, "zstd" as const),
+    compression: fc.constantFrom("none" as const, "lz4" as const, "zstd" as const),
     expiredPerJob: fc.constantFrom(1, 1000),
   }),
 });

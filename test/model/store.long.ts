@@ -13,6 +13,7 @@ import { tmpdir } from "node:os";
 import fc from "fast-check";
 import { DiskFileSystem, type FileSystem } from "../../src/base/disk/file-system.ts";
 import { MemoryAccount } from "../../src/base/memory/memory-account.ts";
+import { NAMES_FORMAT } from "../../src/base/record/formats.ts";
 import { Refusal } from "../../src/base/reply-errors.ts";
 import { InlineExecutor, WorkerExecutor } from "../../src/lsm/worker/storage-executor.ts";
 import { openIndexes } from "../../src/search/index/indexes.ts";
@@ -71,7 +72,7 @@ class Subject {
 
   async open(): Promise<void> {
     const { segmentBytes, segments, policy, tuning, onDisk } = this.#shape;
-    const { store } = await openStore({
+    const { store, parts } = await openStore({
       fileSystem: this.#fileSystem,
       directory: this.#directory,
       clock: this.#clock,
@@ -94,6 +95,7 @@ class Subject {
       onRecovering: () => undefined,
     });
     this.#store = store;
+    if (tuning.compression === "lz4") parts.log.raiseFormat(NAMES_FORMAT);
   }
 
   async close(): Promise<void> {

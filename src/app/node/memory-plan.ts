@@ -108,7 +108,6 @@ function engineTuning(config: Config, budget: number): Partial<LsmTuning> {
     cacheBytes: Math.floor(budget * cacheShare),
     blockBytes: config.get("engine-block-bytes"),
     filterBitsPerKey: config.get("engine-bloom-bits"),
-    compression: config.get("engine-compression"),
     unsyncedBytesMax: config.get("appendfsync") === "always" ? undefined : LONG_SYNC_STEP_BYTES,
     level0Trigger: config.get("engine-level0-trigger"),
     levelBaseBytes: config.get("engine-level-base-bytes") || levelBaseBytesOf(budget),

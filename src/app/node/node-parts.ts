@@ -109,6 +109,7 @@ export function storeOptions(parts: NodeParts): CommonStoreOptions {
     ...plan,
     slotHash: config.get("cluster-slot-hash"),
     syncPolicy: config.get("appendfsync"),
+    compression: () => config.get("engine-compression"),
     minFreeDiskBytes: () => config.get("min-free-disk"),
     eviction: () => ({
       policy: config.get("maxmemory-policy"),

@@ -45,7 +45,7 @@ export const SEARCH_FORMAT = 6;
 /** An index with LANGUAGE, FILTER or SCORE_FIELD needs this format: an older writer would ignore them. */
 export const SEARCH_RULES_FORMAT = 7;
 
-/** Tables with name blocks or compressed long values need this format (lsm/table/table-format.ts). */
+/** Tables with name blocks or LZ4 need this format (lsm/table/table-format.ts). */
 export const NAMES_FORMAT = 7;
 
 /** Returns the latest format that `version` of dkv reads. A text that is no version reads the first format only. */

@@ -44,6 +44,18 @@ export class Glob {
     return this.#pattern.length === 1 && this.#pattern[0] === STAR;
   }
 
+  /** Returns the bytes that every match begins with. `isWhole`: nothing else matches. */
+  literalStart(): { prefix: Buffer; isWhole: boolean } {
+    const pattern = this.#pattern;
+    const prefix: number[] = [];
+    let at = 0;
+    for (; at < pattern.length && !isWildcard(pattern[at]!); at++) {
+      if (pattern[at] === BACKSLASH && at + 1 < pattern.length) at++;
+      prefix.push(pattern[at]!);
+    }
+    return { prefix: Buffer.from(prefix), isWhole: at === pattern.length };
+  }
+
   /** Whether bytes[start, end) match. */
   matches(bytes: Uint8Array, start: number, end: number): boolean {
     const pattern = this.#pattern;
@@ -68,12 +80,21 @@ export class Glob {
         continue;
       }
       if (afterStar < 0 || this.steps > limit) return false;
-      starPosition++;
+      starPosition = this.#nextTry(pattern[afterStar]!, bytes, starPosition + 1, end);
       position = starPosition;
       at = afterStar;
     }
     while (pattern[at] === STAR) at++;
     return at >= pattern.length;
+  }
+
+  /** Returns the first position from `start` on at which an element that begins with `first` may match, or else `end`. */
+  #nextTry(first: number, bytes: Uint8Array, start: number, end: number): number {
+    if (isWildcard(first) || first === BACKSLASH) return start;
+    let position = start;
+    while (position < end && bytes[position] !== first) position++;
+    this.steps += position - start;
+    return position;
   }
 
   /** One element, which is no star, against one byte. */
@@ -119,6 +140,8 @@ export class Glob {
     return isFound !== isNegated;
   }
 }
+
+const isWildcard = (byte: number): boolean => byte === STAR || byte === QUESTION || byte === OPEN;
 
 /** Whether `byte` lies between `one` and `other`, in either order; all three are signed. */
 function isBetween(one: number, byte: number, other: number): boolean {

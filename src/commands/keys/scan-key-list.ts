@@ -1,5 +1,5 @@
 /** A list of keys, stored in slabs as the bulk strings of the reply. So a list of millions of keys has no object per key. */
-import { copyBytes } from "../../base/bytes/bytes.ts";
+import { copyFewBytes } from "../../base/bytes/bytes.ts";
 import { SLAB_BYTES, type SlabPool } from "../../base/memory/slab-pool.ts";
 import type { ReplyWriter } from "../../resp/reply-writer.ts";
 
@@ -7,6 +7,15 @@ import type { ReplyWriter } from "../../resp/reply-writer.ts";
 const FIRST_BYTES = 4 * 1024;
 /** Longest frame around a key: `$`, five digits, and CRLF twice. */
 const FRAME_BYTES_MAX = 10;
+
+const [DOLLAR, ZERO, CR, LF] = [0x24, 0x30, 0x0d, 0x0a];
+
+/** The key bytes[start, end). */
+export interface ListedKey {
+  readonly bytes: Uint8Array;
+  readonly start: number;
+  readonly end: number;
+}
 
 export class KeyList {
   count = 0;
@@ -27,14 +36,23 @@ export class KeyList {
     return this.#pieces.length * SLAB_BYTES;
   }
 
-  add(key: Buffer): void {
+  add({ bytes, start, end }: ListedKey): void {
+    const length = end - start;
     this.count++;
-    if (this.#piece.length - this.#length < key.length + FRAME_BYTES_MAX) this.#nextPiece();
+    if (this.#piece.length - this.#length < length + FRAME_BYTES_MAX) this.#nextPiece();
     const piece = this.#piece;
-    this.#length += piece.write(`$${key.length}\r\n`, this.#length, "latin1");
-    copyBytes(key, 0, key.length, piece, this.#length);
-    this.#length += key.length;
-    this.#length += piece.write("\r\n", this.#length, "latin1");
+    let at = this.#length;
+    piece[at++] = DOLLAR;
+    let unit = 1;
+    while (unit * 10 <= length) unit *= 10;
+    for (; unit > 0; unit = (unit / 10) | 0) piece[at++] = ZERO + (((length / unit) | 0) % 10);
+    piece[at++] = CR;
+    piece[at++] = LF;
+    copyFewBytes(bytes, start, end, piece, at);
+    at += length;
+    piece[at++] = CR;
+    piece[at++] = LF;
+    this.#length = at;
   }
 
   /** Replies all keys as an array. REQUIRES: no key is added afterwards. */

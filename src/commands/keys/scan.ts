@@ -19,29 +19,23 @@ import { shardedCluster, WHOLE } from "../../execution/cluster-context.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import { bulkOf, elementsOf } from "../../resp/reply-splitter.ts";
 import type { ReplyWriter } from "../../resp/reply-writer.ts";
-import {
-  POSITIONS,
-  positionsOf,
-  type ScannedKey,
-  type ScanPage,
-} from "../../store/keyspace/scan.ts";
+import { POSITIONS, positionsOf, type ScanPage } from "../../store/keyspace/scan.ts";
+import type { ScannedKey } from "../../store/keyspace/scanned-key.ts";
 import { valueTypeOf } from "../../store/keyspace/value-types.ts";
 import { holdLarge } from "../../store/units/large-hold.ts";
 import { unknownScanOption } from "../shared/collection-arguments.ts";
 import { cursorAt, INVALID_CURSOR } from "../shared/cursor.ts";
-import { KeyList } from "./scan-key-list.ts";
+import { KeyList, type ListedKey } from "./scan-key-list.ts";
 
 /** Most keys that one SCAN returns. Keys of the same position are never divided, so there can be a few more. */
 const COUNT_MAX = 1000;
 const COUNT_DEFAULT = 10;
 /** Keys that KEYS reads between looks at the clock. */
-const SLICE_KEYS = 256;
+const SLICE_KEYS = 512;
 /** Length up to which the list of KEYS needs no memory from the account. */
 const LIST_BYTES_FREE = 1 << 20;
 /** A list longer than a portion of the account grows by this much at a time. */
 const STEP_BYTES = 1 << 20;
-/** After this many steps of pattern matching, SCAN ends its page. */
-const MATCH_STEPS_MAX = 1 << 19;
 /** The asking node reads this as a refusal: this node does not own the slot (peer-link.ts). */
 const NOT_OWN = "MOVED 0 :0";
 
@@ -104,8 +98,8 @@ function scan(context: CommandContext): void {
   } else if (cluster !== undefined && isWhole(context, cluster, cursor)) {
     scanCluster(context, cluster, Math.max(cursor - WHOLE, 0));
   } else {
-    const page = filter(store.keyspace.scan(cursor, Math.min(options.count, COUNT_MAX)), options);
-    replyPage(reply, page.next, page.matching);
+    const page = readPage(store, cursor, options);
+    replyPage(reply, page.next, page.keys);
   }
 }
 
@@ -113,7 +107,7 @@ function replyPage(reply: ReplyWriter, next: number, keys: readonly ScannedKey[]
   reply.array(2);
   reply.bulkString(String(next));
   reply.array(keys.length);
-  for (const { key } of keys) reply.bulkBytes(key);
+  for (const { bytes, start, end } of keys) reply.bulk(bytes, start, end);
 }
 
 /** Returns whether this call scans the whole cluster. The first call of a scan decides it, and the cursor carries it on. */
@@ -133,11 +127,8 @@ function scanOwnSlots(
     reply.error(NOT_OWN);
     return;
   }
-  const page = filter(
-    store.keyspace.scan(position, Math.min(options.count, COUNT_MAX), end),
-    options,
-  );
-  replyPage(reply, WHOLE + (page.next === 0 ? end : page.next), page.matching);
+  const page = readPage(store, position, options, end);
+  replyPage(reply, WHOLE + (page.next === 0 ? end : page.next), page.keys);
 }
 
 function scanCluster(context: CommandContext, cluster: ClusterContext, position: number): void {
@@ -157,26 +148,18 @@ function scanCluster(context: CommandContext, cluster: ClusterContext, position:
   reply.raw(page.keys);
 }
 
-/** Returns the keys of a page that match, and the next cursor. Stops early if matching becomes too expensive. */
-function filter(
-  page: { readonly next: number; readonly keys: readonly ScannedKey[] },
-  { glob, type }: ScanOptions,
-): { matching: readonly ScannedKey[]; next: number } {
-  const keys =
-    type === undefined
-      ? page.keys
-      : page.keys.filter(({ content }) => valueTypeOf(content).name.toLowerCase() === type);
-  if (glob === undefined || glob.isEverything) return { matching: keys, next: page.next };
-  const matching: ScannedKey[] = [];
-  let previous = -1;
-  for (const scanned of keys) {
-    const { key, position } = scanned;
-    // A cursor is a position, so it cannot stand between keys of the same position.
-    if (glob.steps > MATCH_STEPS_MAX && position !== previous) return { matching, next: position };
-    if (glob.matches(key, 0, key.length)) matching.push(scanned);
-    previous = position;
-  }
-  return { matching, next: page.next };
+function readPage(
+  store: CommandContext["store"],
+  cursor: number,
+  { count, glob, type }: ScanOptions,
+  limit?: number,
+): ScanPage {
+  const page = store.keyspace.scan(cursor, Math.min(count, COUNT_MAX), limit, glob);
+  if (type === undefined) return page;
+  const ofType = page.keys.filter(
+    ({ content }) => valueTypeOf(content).name.toLowerCase() === type,
+  );
+  return { next: page.next, keys: ofType };
 }
 
 function keys(context: CommandContext): void {
@@ -184,14 +167,14 @@ function keys(context: CommandContext): void {
   const glob = globArgument(request, 1);
   let list: KeyList;
   if (client.transaction === undefined) {
-    list = store.prepare(() => collect(context, glob, pagesFor(context)), "keys");
+    list = store.prepare(() => collect(context, pagesFor(context, glob)), "keys");
     store.tagNewest();
   } else {
     list = new KeyList(store.account.slabs, client.work.slabs);
     let cursor = 0;
     do {
-      const page = store.keyspace.scan(cursor, SLICE_KEYS);
-      for (const { key } of page.keys) addIfMatching(list, glob, key);
+      const page = store.keyspace.scan(cursor, SLICE_KEYS, POSITIONS, glob);
+      for (const key of page.keys) list.add(key);
       if (list.byteLength > store.account.portionBytes) throw OUT_OF_MEMORY;
       cursor = page.next;
     } while (cursor !== 0);
@@ -202,13 +185,13 @@ function keys(context: CommandContext): void {
 interface KeyPage {
   /** Position of the next page; 0: this is the last one. */
   readonly next: number;
-  readonly keys: readonly { readonly key: Buffer }[];
+  readonly keys: readonly ListedKey[];
 }
 
 type ReadPage = (position: number) => Promise<KeyPage>;
 
 /** Returns the function that reads pages for KEYS: of the whole cluster, or of this node. */
-function pagesFor({ server, client, store, request }: CommandContext): ReadPage {
+function pagesFor({ server, client, store, request }: CommandContext, glob: Glob): ReadPage {
   const cluster = shardedCluster(server);
   if (cluster?.keys.isListedWhole(client) !== true) {
     const { space, nowMs } = store;
@@ -217,7 +200,7 @@ function pagesFor({ server, client, store, request }: CommandContext): ReadPage 
       await store.runUnit(() => {
         store.space = space;
         store.nowMs = Math.max(store.nowMs, nowMs);
-        page = store.keyspace.scan(position, SLICE_KEYS);
+        page = store.keyspace.scan(position, SLICE_KEYS, POSITIONS, glob);
       });
       return page;
     };
@@ -226,31 +209,24 @@ function pagesFor({ server, client, store, request }: CommandContext): ReadPage 
   const words = [Buffer.from("MATCH"), pattern, Buffer.from("COUNT"), Buffer.from(`${COUNT_MAX}`)];
   return async (position) => {
     const { next, keys: found } = await cluster.keys.page(client, position, words);
-    const all = elementsOf(found).map((each) => ({ key: bulkOf(each) }));
+    const all = elementsOf(found)
+      .map((each) => bulkOf(each))
+      .map((bytes) => ({ bytes, start: 0, end: bytes.length }));
     return { next: next === POSITIONS ? 0 : next, keys: all };
   };
 }
 
 /** Reads the keys that match, over several turns of the event loop. A key that exists all the while is always included. */
-async function collect(
-  { store, client }: CommandContext,
-  glob: Glob,
-  readPage: ReadPage,
-): Promise<KeyList> {
+async function collect({ store, client }: CommandContext, pageAt: ReadPage): Promise<KeyList> {
   const positions = positionsOf(store.space);
   const list = new KeyList(store.account.slabs, client.work.slabs);
   let page: KeyPage = { next: 0, keys: [] };
   let heldBytes = LIST_BYTES_FREE;
   do {
-    page = await readPage(page.next);
-    for (const { key } of page.keys) {
-      addIfMatching(list, glob, key);
-      if (!store.shouldYield()) continue;
-      await store.nextTurn();
-      if (client.isClosed) return list;
-    }
-    // A page can be empty because its keys were deleted, and still has taken its time.
+    page = await pageAt(page.next);
+    for (const key of page.keys) list.add(key);
     if (store.shouldYield()) await store.nextTurn();
+    if (client.isClosed) return list;
     if (list.byteLength <= heldBytes || page.next === 0) continue;
     // Hashes are uniform, so the part that has been read predicts the length of the whole list. If many keys share a hash tag,
     // the prediction can be far too high: it is capped by the budget.
@@ -264,10 +240,6 @@ async function collect(
     await holdLarge(store.account, client.work, bytes);
   } while (page.next !== 0);
   return list;
-}
-
-function addIfMatching(list: KeyList, glob: Glob, key: Buffer): void {
-  if (glob.isEverything || glob.matches(key, 0, key.length)) list.add(key);
 }
 
 export const SCAN_HANDLERS: Handlers = { keys, scan };

@@ -6,6 +6,17 @@
  */
 import type { KeyQuery, RecordView } from "./order-key.ts";
 
+export interface KeySieve {
+  /** Returns true if no record of the key bytes[start, end) is wanted. */
+  drops(bytes: Uint8Array, start: number, end: number): boolean;
+}
+
+/** Asks for the names of keys. Parts and values may be missing then, but for the byte that tells a collection's type. */
+export interface NameSearch {
+  /** Some records of dropped keys still appear, at least one a block, so that each step is short. They may be old versions. */
+  readonly sieve: KeySieve | undefined;
+}
+
 export interface RecordIterator {
   /** False before the first seek and after the last record. */
   isValid(): boolean;

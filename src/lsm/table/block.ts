@@ -14,7 +14,7 @@
  *
  * In the file the payload, possibly compressed, is followed by a trailer of 16 bytes:
  *
- *        0        4  payload bytes (bits 0 … 23) and compression (bits 24 … 31: 0 none, 1 zstd)
+ *        0        4  payload bytes (bits 0 … 23) and compression (bits 24 … 31: 0 none, 1 zstd, 2 LZ4)
  *        4        4  number of this block in its table
  *        8        8  XXH64 of the stored payload and of the trailer up to here
  *
@@ -23,14 +23,18 @@
  *
  * Hot: findInBlock and decodeBody work on offsets and allocate nothing.
  */
+
 import { assert } from "../../base/assert.ts";
 import { compareBytes, copyBytes, equalBytes, uint48At, wordAt } from "../../base/bytes/bytes.ts";
 import { CHECKSUM_BYTES, checksumMatches, writeChecksum } from "../../base/bytes/checksum.ts";
+import { decompressLz4 } from "../../base/bytes/lz4.ts";
 import { readVarint, varintBytes, varintEnd, writeVarint } from "../../base/bytes/varint.ts";
 import { CorruptionError } from "../../base/errors.ts";
 import { partNumberOf } from "../../base/record/part-groups.ts";
 import { CHUNK_SUB_KEY_BYTES, EXPIRY_MAX, RecordFlag } from "../../base/record/record.ts";
+import type { KeySieve } from "../keys/iterator.ts";
 import type { KeyQuery, RecordView } from "../keys/order-key.ts";
+import type { Compression } from "./table-format.ts";
 
 const BLOCK_HEADER_BYTES = 8;
 export const BLOCK_TRAILER_BYTES = 16;
@@ -45,10 +49,8 @@ const TWO_32 = 0x1_0000_0000;
 const PAYLOAD_BYTES_MAX = 0xff_ffff;
 const COMPRESSION_SHIFT = 24;
 const BODY_OFFSET_MAX = 0xffff;
-const ZSTD = 1;
-/** Compression must save at least this share to be kept: reading costs a decompression. */
-const COMPRESSION_GAIN_MIN = 0.12;
-const ZSTD_LEVEL = 1;
+/** By their numbers in the trailer. */
+const COMPRESSIONS: readonly Compression[] = ["none", "zstd", "lz4"];
 
 /** Bytes of a record's body. */
 export const bodyBytes = (record: RecordView): number => {
@@ -96,10 +98,10 @@ const writeBody = (record: RecordView, bytes: Uint8Array, offset: number): numbe
   return at + record.valueEnd - record.valueStart;
 };
 
-/** Gathers the records of one block, then writes it as it is stored. Reused for all blocks of a table. */
+/** Gathers the records of one block, then writes its payload. Reused for all blocks of a table. */
 export class BlockBuilder {
-  readonly #positions = new Uint32Array(0x1_0000);
-  readonly #offsets = new Uint16Array(0x1_0000);
+  readonly #positions: Uint32Array;
+  readonly #offsets: Uint16Array;
   #bodies: Uint8Array;
   #bodiesEnd = 0;
   #count = 0;
@@ -108,6 +110,9 @@ export class BlockBuilder {
   #baseHash = 0;
 
   constructor(blockBytes: number) {
+    const countMax = Math.ceil(blockBytes / COLUMN_BYTES);
+    this.#positions = new Uint32Array(countMax);
+    this.#offsets = new Uint16Array(countMax);
     this.#bodies = new Uint8Array(blockBytes * 2);
   }
 
@@ -153,10 +158,10 @@ export class BlockBuilder {
   }
 
   /**
-   * Writes the stored block to the start of `target`, begins the next block and returns the bytes written.
+   * Writes the payload to the start of `target`, and begins the next block.
    * REQUIRES: count > 0; target holds storedBytes.
    */
-  finish(target: Uint8Array, blockNumber: number, compress: boolean): number {
+  finish(target: Uint8Array): void {
     const count = this.#count;
     assert(count > 0, "an empty block is never written");
     const payloadBytes = this.storedBytes - BLOCK_TRAILER_BYTES;
@@ -173,24 +178,27 @@ export class BlockBuilder {
     copyBytes(this.#bodies, 0, this.#bodiesEnd, target, offsetsAt + 2 * count);
     this.#count = 0;
     this.#bodiesEnd = 0;
-    let stored = payloadBytes;
-    let compression = 0;
-    if (compress) {
-      const packed = Bun.zstdCompressSync(target.subarray(0, payloadBytes), { level: ZSTD_LEVEL });
-      if (packed.length <= payloadBytes * (1 - COMPRESSION_GAIN_MIN)) {
-        target.set(packed);
-        stored = packed.length;
-        compression = ZSTD;
-      }
-    }
-    const trailer = new DataView(target.buffer, target.byteOffset + stored, BLOCK_TRAILER_BYTES);
-    trailer.setUint32(0, payloadBytes + compression * (1 << COMPRESSION_SHIFT), true);
-    trailer.setUint32(4, blockNumber, true);
-    const covered = stored + BLOCK_TRAILER_BYTES - CHECKSUM_BYTES;
-    writeChecksum(target.subarray(0, covered), target, covered);
-    return stored + BLOCK_TRAILER_BYTES;
   }
 }
+
+/** Writes the trailer to the end of `stored`. `payloadBytes` is the length before compression. */
+export const sealBlock = (
+  stored: Uint8Array,
+  blockNumber: number,
+  payloadBytes: number,
+  compression: Compression,
+): void => {
+  const trailerAt = stored.byteOffset + stored.length - BLOCK_TRAILER_BYTES;
+  const trailer = new DataView(stored.buffer, trailerAt, BLOCK_TRAILER_BYTES);
+  trailer.setUint32(
+    0,
+    payloadBytes | (COMPRESSIONS.indexOf(compression) << COMPRESSION_SHIFT),
+    true,
+  );
+  trailer.setUint32(4, blockNumber, true);
+  const covered = stored.length - CHECKSUM_BYTES;
+  writeChecksum(stored.subarray(0, covered), stored, covered);
+};
 
 export const isCompressed = (stored: Uint8Array): boolean =>
   wordAt(stored, stored.length - BLOCK_TRAILER_BYTES) >>> COMPRESSION_SHIFT !== 0;
@@ -202,7 +210,7 @@ export interface BlockPlace {
 }
 
 /**
- * Verifies a stored block and returns its payload: a view of `stored`, or new memory when it was compressed.
+ * Verifies a stored block and returns its payload: a view of `stored`, or of memory that the next block may overwrite.
  * Throws CorruptionError.
  */
 export const openBlock = (
@@ -221,10 +229,12 @@ export const openBlock = (
   }
   if (wordAt(stored, payloadEnd + 4) >>> 0 !== blockNumber) fail("another block lies here");
   const payloadBytes = wordAt(stored, payloadEnd) & PAYLOAD_BYTES_MAX;
-  const compression = wordAt(stored, payloadEnd) >>> COMPRESSION_SHIFT;
-  if (compression > ZSTD) fail("unknown block compression");
+  const compression = COMPRESSIONS[wordAt(stored, payloadEnd) >>> COMPRESSION_SHIFT];
+  if (compression === undefined) fail("unknown block compression");
   let payload = stored.subarray(0, payloadEnd);
-  if (compression === ZSTD) {
+  if (compression === "lz4") {
+    payload = decompressLz4(payload, payloadBytes) ?? fail("block does not decompress");
+  } else if (compression === "zstd") {
     try {
       payload = Bun.zstdDecompressSync(payload);
     } catch (cause) {
@@ -320,6 +330,22 @@ export const readRecord = (
   into.slot = (head >>> 16) + carry;
   into.hash = hash >>> 0;
   decodeAt(bytes, base, head & 0xffff, i, into);
+};
+
+/** Returns the ordinal of the first record from `first` on that the sieve keeps, or else of the last one. The payload is at 0. */
+export const sift = (bytes: Uint8Array, count: number, first: number, sieve: KeySieve): number => {
+  const offsets = BLOCK_HEADER_BYTES + 4 * count;
+  const bodies = offsets + 2 * count;
+  for (let i = first; i < count - 1; i++) {
+    let at = bodies + (bytes[offsets + 2 * i]! | (bytes[offsets + 2 * i + 1]! << 8));
+    const kind = bytes[at++]!;
+    const keyBytes = bytes[at]! < 0x80 ? bytes[at]! : readVarint(bytes, at);
+    for (let varints = kind & HAS_SUB_KEY ? 4 : 3; varints > 0; at++)
+      varints -= 1 - (bytes[at]! >>> 7);
+    if ((kind >>> FLAGS_SHIFT) & RecordFlag.EXPIRES) at += EXPIRY_BYTES;
+    if (!sieve.drops(bytes, at, at + keyBytes)) return i;
+  }
+  return count - 1;
 };
 
 /** Ordinal of the first record at or behind (slot, hash); the record count when there is none. */

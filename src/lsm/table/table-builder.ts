@@ -1,7 +1,7 @@
 /**
  * Writes one table (table-format.ts) from records that arrive in order.
  *
- * Memory: the write buffer, one block, and per record 4 bytes of filter input and 5 of fingerprint. Data blocks go
+ * Memory: the write buffer, one block, the name blocks, and per record 4 bytes of filter input and 5 of fingerprint. Data blocks go
  * to the file as the write buffer fills; nothing of the table is valid before finish() has returned.
  */
 
@@ -10,6 +10,7 @@ import { copyBytes } from "../../base/bytes/bytes.ts";
 import type { File } from "../../base/disk/file-system.ts";
 import { freeBuffer } from "../../base/memory/slab-pool.ts";
 import { Uint32List } from "../../base/memory/uint32-list.ts";
+import { NAMES_FORMAT } from "../../base/record/formats.ts";
 import { partNumberOf, STRING_CHUNKS_MAX } from "../../base/record/part-groups.ts";
 import { CHUNK_SUB_KEY_BYTES, RecordType } from "../../base/record/record.ts";
 import {
@@ -23,8 +24,10 @@ import {
   RecordView,
 } from "../keys/order-key.ts";
 import { BlockBuilder, bodyBytes } from "./block.ts";
+import { BlockPacker } from "./block-packer.ts";
 import { FarPartCounter } from "./far-part-list.ts";
 import { buildFilter, filterMix, probesFor } from "./filter.ts";
+import { NameBlocks } from "./name-blocks.ts";
 import type { ReplacedList } from "./replaced-bytes.ts";
 import {
   BLOCK_BYTES_MAX,
@@ -54,6 +57,9 @@ export class TableBuilder {
   readonly #file: TableOutput;
   readonly #options: TableOptions;
   readonly #block: BlockBuilder;
+  readonly #packer: BlockPacker;
+  /** Undefined if the format has none. */
+  readonly #names: NameBlocks | undefined;
   readonly #statistics = new TableStatistics();
   /** Blocks not yet written to the file: output[0, outputEnd) belongs at fileEnd. */
   #output = new Uint8Array(WRITE_BUFFER_BYTES);
@@ -88,13 +94,16 @@ export class TableBuilder {
     this.#file = file;
     this.#options = options;
     this.#block = new BlockBuilder(options.blockBytes);
+    this.#packer = new BlockPacker(options);
+    this.#names = (options.format ?? 1) >= NAMES_FORMAT ? new NameBlocks(options) : undefined;
   }
 
-  /** Size of the file if it were finished now (before compression of the open block). */
+  /** Size of the file so far, without names and before compression: memory and work grow with that. */
   get estimatedBytes(): number {
     const perRecord = 5 + this.#options.filterBitsPerKey / 8;
     return (
       this.#dataEnd +
+      this.#packer.savedBytes +
       this.#block.storedBytes +
       this.#fingerprints.length * perRecord +
       (this.#firstPrefixes.length + 1) * 12 +
@@ -124,6 +133,7 @@ export class TableBuilder {
       const fingerprint = fingerprintOf(record.bytes, record.keyStart, record.keyEnd);
       this.#fingerprints.push(fingerprint | live);
       this.#fingerprintHashes.push(record.hash);
+      this.#names?.add(record, position, this.#bodyBytes);
       if (record.type === RecordType.PAGED) this.#hasPages = true;
     } else this.#notePart(record, bytes);
     this.#bodyBytes += bytes;
@@ -147,8 +157,9 @@ export class TableBuilder {
     assert(this.#recordCount > 0, "a table holds a record");
     this.#finished = true;
     this.#closeBlock();
+    const dataBytes = this.#dataEnd;
+    this.#writeNames();
     this.#writeOutput();
-    const dataBytes = this.#fileEnd;
     if (this.#hasPages) for (const mix of this.#partMixes.view()) this.#mixes.push(mix);
     const filter = buildFilter(
       this.#mixes.view(),
@@ -158,8 +169,9 @@ export class TableBuilder {
     const farParts = this.#farParts.finish(dataBytes / this.#bodyBytes);
     const properties = {
       ...this.#statistics.finish(),
-      blockCount: this.#firstPrefixes.length,
+      blockCount: this.#firstFingerprints.length,
       dataBytes,
+      ...this.#layoutProperties(),
       level: this.#options.level,
       createdMs: this.#options.createdMs,
       ...(replaced !== undefined && { replaced }),
@@ -178,6 +190,17 @@ export class TableBuilder {
     return { ...properties, fileBytes };
   }
 
+  /** A plain table of the first format stays as older versions write it. */
+  #layoutProperties(): Pick<
+    TableProperties,
+    "format" | "compression" | "savedBytes" | "wouldShrink"
+  > {
+    const { format = 1, compression } = this.#options;
+    if (format < NAMES_FORMAT && compression === "none") return {};
+    const { savedBytes, wouldShrink } = this.#packer;
+    return { format, compression, savedBytes, wouldShrink };
+  }
+
   /** Gives the table up. The caller closes and removes the file. */
   abandon(): void {
     this.#finished = true;
@@ -188,6 +211,7 @@ export class TableBuilder {
   /** Tables follow each other faster than the collector would find out. */
   #free(): void {
     freeBuffer(this.#output);
+    this.#names?.free();
     for (const list of [this.#fingerprints, this.#fingerprintHashes, this.#mixes, this.#partMixes])
       list.free();
   }
@@ -206,16 +230,30 @@ export class TableBuilder {
   }
 
   #closeBlock(): void {
-    const needed = this.#block.storedBytes;
+    const target = this.#placeBlock(this.#block.storedBytes);
+    this.#block.finish(target);
+    this.#outputEnd += this.#packer.store(target, this.#blockOffsets.length - 1);
+  }
+
+  #writeNames(): void {
+    const packer = new BlockPacker(this.#options);
+    for (const { firstPrefix, bytes } of this.#names?.finish(this.#bodyBytes) ?? []) {
+      this.#firstPrefixes.push(firstPrefix);
+      const target = this.#placeBlock(bytes.length);
+      target.set(bytes);
+      this.#outputEnd += packer.store(target, this.#blockOffsets.length - 1);
+    }
+  }
+
+  /** Returns the memory for the next block of the file. */
+  #placeBlock(needed: number): Uint8Array {
     if (this.#outputEnd + needed > this.#output.length) {
       this.#writeOutput();
       if (needed > this.#output.length) this.#output = new Uint8Array(needed);
     }
     assert(this.#dataEnd + needed < TABLE_BYTES_MAX, "a table stays below 4 GiB");
     this.#blockOffsets.push(this.#dataEnd);
-    const target = this.#output.subarray(this.#outputEnd, this.#outputEnd + needed);
-    const number = this.#blockOffsets.length - 1;
-    this.#outputEnd += this.#block.finish(target, number, this.#options.compression === "zstd");
+    return this.#output.subarray(this.#outputEnd, this.#outputEnd + needed);
   }
 
   #writeOutput(): void {
@@ -293,7 +331,9 @@ export class TableBuilder {
     const fileBytes = at + FOOTER_BYTES;
     assert(fileBytes <= TABLE_BYTES_MAX, "a table stays below 4 GiB");
     const footer: Footer = {
-      blockCount: this.#firstPrefixes.length,
+      version: this.#names === undefined ? 1 : 2,
+      blockCount: this.#firstFingerprints.length,
+      nameBlockCount: this.#firstPrefixes.length - this.#firstFingerprints.length,
       fileBytes,
       filterProbes: probesFor(this.#options.filterBitsPerKey),
       fingerprints: places[0]!,

@@ -2,6 +2,7 @@
  * The table file: sorted records, written once, never modified. All integers are little-endian.
  *
  *   data blocks     one behind the other, in record order (block.ts)
+ *   name blocks     only in version 2, and optional (name-blocks.ts); their numbers continue those of the data blocks
  *   fingerprints    u32 × (blocks + 1): index of each block's first fingerprint, then the number of fingerprints
  *                   u32 × fingerprints: 31-bit second hash of the key << 1 | live bit (fingerprintOf)
  *                   u8 × fingerprints: the low 8 bits of the order hash
@@ -9,6 +10,7 @@
  *   filter          u32 words of the blocked Bloom filter (filter.ts)
  *   index           u32 × blocks: prefix of each block's first record (order-key.ts)
  *                   u32 × blocks: file offset of each block; a block ends where the next one starts
+ *                   both columns include the name blocks
  *                   u32 number of ties, then per tie: u32 block, u32 hash, u16 key length, u16 sub-key length,
  *                   key, sub-key. A block is a tie when its first record has the prefix of the record before
  *                   it; the entry is that first record's key, so that a lookup reads one block always.
@@ -16,12 +18,13 @@
  *   footer          128 bytes
  *
  *   footer offset  size
- *               0     4  format version, 1
- *               4     4  number of blocks
+ *               0     4  version: 1, or 2 with NAMES_FORMAT
+ *               4     4  number of data blocks
  *               8     4  file size
  *              12     4  probes per filter lookup
  *              16    64  fingerprints, filter, index, properties: u32 offset, u32 bytes, u64 XXH64 each
- *              80    32  zeros
+ *              80     4  number of name blocks
+ *              84    28  zeros
  *             112     8  XXH64 of the footer up to here
  *             120     8  magic "dkvtbl01"
  *
@@ -40,14 +43,14 @@ import type { ReplacedList } from "./replaced-bytes.ts";
 export const FOOTER_BYTES = 128;
 export const TABLE_BYTES_MAX = 0xffff_ffff;
 export const EXPIRY_QUANTILES = 16;
-const FORMAT_VERSION = 1;
 const MAGIC = "dkvtbl01";
 const SECTIONS_OFFSET = 16;
 const SECTION_ENTRY_BYTES = 16;
+const NAME_BLOCKS_OFFSET = 80;
 const CHECKSUM_OFFSET = 112;
 const MAGIC_OFFSET = 120;
 
-export type Compression = "none" | "zstd";
+export type Compression = "none" | "lz4" | "zstd";
 
 /** What a writer of tables chooses. */
 export interface TableOptions {
@@ -56,9 +59,10 @@ export interface TableOptions {
   /** Filter bits per key: 0 (no filter) … 20. */
   readonly filterBitsPerKey: number;
   readonly compression: Compression;
+  /** A format of base/record/formats.ts; 1 by default. Name blocks and LZ4 need NAMES_FORMAT. */
+  readonly format?: number | undefined;
   /** Bytes that are written between two syncs; 1 MiB by default. */
   readonly unsyncedBytesMax?: number | undefined;
-  /** For information only. */
   readonly level: number;
   /** For information only: the caller's clock, milliseconds since the epoch. */
   readonly createdMs: number;
@@ -111,6 +115,18 @@ export interface TableProperties {
   readonly farParts?: FarPartList;
   /** Whether the filter has an entry for each part, too: partFilterHash(). Absent as farParts is. */
   readonly filtersParts?: boolean;
+  /** The options that the table was written with. Absent in tables of earlier versions, as are the fields below. */
+  readonly format?: number;
+  readonly compression?: Compression;
+  /** Bytes that compression has saved in the data blocks. */
+  readonly savedBytes?: number;
+  /** Set if the table was written without compression, and LZ4 would pay. */
+  readonly wouldShrink?: boolean;
+}
+
+/** Returns the size that the table would have without compression. The work of reading it grows with that. */
+export function plainBytesOf({ fileBytes, savedBytes = 0 }: TableProperties): number {
+  return fileBytes + savedBytes;
 }
 
 /** The hash under which a filter has the part with the order hash `hash` and the sub-key bytes[start, end). */
@@ -132,7 +148,9 @@ export interface TableSection {
 }
 
 export interface Footer {
+  readonly version: number;
   readonly blockCount: number;
+  readonly nameBlockCount: number;
   readonly fileBytes: number;
   readonly filterProbes: number;
   readonly fingerprints: TableSection;
@@ -148,7 +166,8 @@ const SECTION_NAMES: readonly SectionName[] = ["fingerprints", "filter", "index"
 export function encodeFooter(footer: Footer, sections: readonly Uint8Array[]): Uint8Array {
   const bytes = new Uint8Array(FOOTER_BYTES);
   const view = new DataView(bytes.buffer);
-  view.setUint32(0, FORMAT_VERSION, true);
+  view.setUint32(0, footer.version, true);
+  view.setUint32(NAME_BLOCKS_OFFSET, footer.nameBlockCount, true);
   view.setUint32(4, footer.blockCount, true);
   view.setUint32(8, footer.fileBytes, true);
   view.setUint32(12, footer.filterProbes, true);
@@ -175,14 +194,17 @@ export function decodeFooter(bytes: Uint8Array, path: string, fileBytes: number)
     fail("table footer checksum mismatch");
   }
   const view = new DataView(bytes.buffer, bytes.byteOffset, FOOTER_BYTES);
-  if (view.getUint32(0, true) !== FORMAT_VERSION) fail("unknown table format version");
+  const version = view.getUint32(0, true);
+  if (version !== 1 && version !== 2) fail("unknown table format version");
   if (view.getUint32(8, true) !== fileBytes) fail("table file size differs from its footer");
   const section = (ordinal: number): TableSection => {
     const at = SECTIONS_OFFSET + ordinal * SECTION_ENTRY_BYTES;
     return { offset: view.getUint32(at, true), bytes: view.getUint32(at + 4, true) };
   };
   const footer: Footer = {
+    version,
     blockCount: view.getUint32(4, true),
+    nameBlockCount: view.getUint32(NAME_BLOCKS_OFFSET, true),
     fileBytes,
     filterProbes: view.getUint32(12, true),
     fingerprints: section(0),

@@ -8,12 +8,14 @@
  *
  * Hot: locate.
  */
+
 import { compareBytes, copyBytes, equalBytes } from "../../base/bytes/bytes.ts";
 import { CorruptionError } from "../../base/errors.ts";
 import { partNumberOf } from "../../base/record/part-groups.ts";
 import { CHUNK_SUB_KEY_BYTES } from "../../base/record/record.ts";
 import { type KeyQuery, prefixOf, slotOfPosition } from "../keys/order-key.ts";
 import { BLOCK_TRAILER_BYTES } from "./block.ts";
+import type { Footer } from "./table-format.ts";
 
 const TIE_HEADER_BYTES = 12;
 /** In memory: hash, offset and length of the key, length of the sub-key, which follows. */
@@ -24,8 +26,23 @@ const STORED_BYTES_MAX = 256 * 1024;
 const GUESSES_MAX = 4;
 const GUESSED_PARTS_MAX = 1 << 20;
 
-export class TableIndex {
+/** The data blocks of a table, or its name blocks. */
+export interface BlockRange {
+  /** The number after that of the last block. */
+  readonly endBlock: number;
+  /** The block in which the first record at or behind `position` stands, or the one before it. */
+  blockBefore(position: number): number;
+  /** See TableIndex. Name blocks have no lookups. */
+  locate?(query: KeyQuery): number;
+}
+
+export class TableIndex implements BlockRange {
+  /** Counts the data blocks. */
   readonly blockCount: number;
+  /** Counts the name blocks, too. */
+  readonly storedBlockCount: number;
+  /** Undefined if the table has no name blocks. */
+  readonly names: BlockRange | undefined;
   readonly memoryBytes: number;
   readonly #prefixes: Uint32Array;
   /** File offset of each block, and behind the last one the end of the data. */
@@ -45,34 +62,37 @@ export class TableIndex {
   /** Throws CorruptionError when the section contradicts itself. Copies what it keeps. */
   constructor(
     section: Uint8Array,
-    blockCount: number,
-    dataBytes: number,
+    { blockCount, nameBlockCount, fingerprints }: Footer,
     place: { readonly path: string; readonly offset: number },
   ) {
     const fail = (message: string): never => {
       throw new CorruptionError(message, place);
     };
-    const wordBytes = 8 * blockCount + 4;
+    const count = blockCount + nameBlockCount;
+    const wordBytes = 8 * count + 4;
     if (blockCount === 0 || section.length < wordBytes) fail("table index is too short");
     const words = new Uint32Array(section.slice(0, wordBytes).buffer);
-    const prefixes = words.slice(0, blockCount);
-    const offsets = new Uint32Array(blockCount + 1);
-    offsets.set(words.subarray(blockCount, 2 * blockCount));
-    offsets[blockCount] = dataBytes;
+    const prefixes = words.slice(0, count);
+    const offsets = new Uint32Array(count + 1);
+    offsets.set(words.subarray(count, 2 * count));
+    offsets[count] = fingerprints.offset;
     if (offsets[0] !== 0) fail("the first block is not at the start of the table");
-    for (let i = 0; i < blockCount; i++) {
+    for (let i = 0; i < count; i++) {
       if (offsets[i]! + BLOCK_TRAILER_BYTES > offsets[i + 1]!) fail("block offsets do not ascend");
       if (offsets[i + 1]! - offsets[i]! > STORED_BYTES_MAX) fail("a block is impossibly large");
-      if (i > 0 && prefixes[i - 1]! > prefixes[i]!) fail("block prefixes do not ascend");
+      if (i > 0 && i !== blockCount && prefixes[i - 1]! > prefixes[i]!)
+        fail("block prefixes do not ascend");
     }
     this.blockCount = blockCount;
+    this.storedBlockCount = count;
+    this.names = nameBlockCount === 0 ? undefined : rangeOf(prefixes, blockCount, count);
     this.#prefixes = prefixes;
     this.#offsets = offsets;
     this.#firstPrefix = prefixes[0]!;
     this.#lastPrefix = prefixes[blockCount - 1]!;
     const span = this.#lastPrefix - this.#firstPrefix;
     this.#scale = span === 0 ? 0 : (blockCount - 1) / span;
-    const tieCount = words[2 * blockCount]!;
+    const tieCount = words[2 * count]!;
     const ties = section.subarray(wordBytes);
     if (tieCount > ties.length / TIE_HEADER_BYTES) fail("table index ties are cut short");
     this.#tieBlocks = new Uint32Array(tieCount);
@@ -84,6 +104,10 @@ export class TableIndex {
     this.#holdTies(ties);
     this.memoryBytes =
       prefixes.byteLength + offsets.byteLength + this.#tieBytes.length + 8 * tieCount;
+  }
+
+  get endBlock(): number {
+    return this.blockCount;
   }
 
   offsetOf(block: number): number {
@@ -107,17 +131,8 @@ export class TableIndex {
     return this.#prefixes[block] === prefix ? this.#locateTie(query, block) : block;
   }
 
-  /** The block in which the first record at or behind `position` stands, or the one before it. */
   blockBefore(position: number): number {
-    const prefix = prefixOf(slotOfPosition(position), position >>> 0);
-    let low = 0;
-    let high = this.blockCount;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      if (this.#prefixes[middle]! < prefix) low = middle + 1;
-      else high = middle;
-    }
-    return Math.max(0, low - 1);
+    return blockBefore(this.#prefixes, 0, this.blockCount, position);
   }
 
   /** The last block whose first prefix is ≤ `prefix`, −1 if none. */
@@ -302,4 +317,20 @@ export class TableIndex {
       end += HELD_TIE_BYTES + subKeyBytes;
     }
   }
+}
+
+function rangeOf(prefixes: Uint32Array, first: number, endBlock: number): BlockRange {
+  return { endBlock, blockBefore: (position) => blockBefore(prefixes, first, endBlock, position) };
+}
+
+function blockBefore(prefixes: Uint32Array, first: number, end: number, position: number): number {
+  const prefix = prefixOf(slotOfPosition(position), position >>> 0);
+  let low = first;
+  let high = end;
+  while (low < high) {
+    const middle = (low + high) >>> 1;
+    if (prefixes[middle]! < prefix) low = middle + 1;
+    else high = middle;
+  }
+  return Math.max(first, low - 1);
 }

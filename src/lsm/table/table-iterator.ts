@@ -8,11 +8,11 @@
 import { assert } from "../../base/assert.ts";
 import { copyBytes } from "../../base/bytes/bytes.ts";
 import { CorruptionError } from "../../base/errors.ts";
-import type { RecordIterator } from "../keys/iterator.ts";
+import type { KeySieve, RecordIterator } from "../keys/iterator.ts";
 import { hashOfPosition, type KeyQuery, RecordView, slotOfPosition } from "../keys/order-key.ts";
-import { lowerBound, openBlock, readRecord, recordCountAt } from "./block.ts";
+import { lowerBound, openBlock, readRecord, recordCountAt, sift } from "./block.ts";
 import type { TableFile } from "./open-files.ts";
-import type { TableIndex } from "./table-index.ts";
+import type { BlockRange, TableIndex } from "./table-index.ts";
 
 /**
  * A block is not in memory and must not be read synchronously now. Await load(), then run the whole
@@ -68,14 +68,14 @@ export interface BlockSource {
 
 /** Blocks read from the file in runs of about `readAheadBytes`. */
 export class SequentialBlocks implements BlockSource {
-  readonly #file: TableFile;
+  readonly #file: Pick<TableFile, "path" | "read">;
   readonly #index: TableIndex;
   #buffer: Uint8Array;
   /** The buffer holds the stored blocks [first, end). */
   #first = 0;
   #end = 0;
 
-  constructor(file: TableFile, index: TableIndex, readAheadBytes: number) {
+  constructor(file: Pick<TableFile, "path" | "read">, index: TableIndex, readAheadBytes: number) {
     this.#file = file;
     this.#index = index;
     this.#buffer = new Uint8Array(Math.max(readAheadBytes, 1));
@@ -93,9 +93,10 @@ export class SequentialBlocks implements BlockSource {
   #read(block: number): void {
     const index = this.#index;
     const start = index.offsetOf(block);
+    const endBlock = block < index.blockCount ? index.blockCount : index.storedBlockCount;
     let end = block + 1;
     while (
-      end < index.blockCount &&
+      end < endBlock &&
       index.offsetOf(end) + index.storedBytesOf(end) - start <= this.#buffer.length
     ) {
       end++;
@@ -118,14 +119,16 @@ export class SequentialBlocks implements BlockSource {
 export class TableIterator implements RecordIterator {
   readonly current = new RecordView();
   readonly #source: BlockSource;
-  readonly #index: TableIndex;
+  readonly #index: BlockRange;
+  readonly #sieve: KeySieve | undefined;
   readonly #buffer = new BlockBuffer();
   /** The block in the buffer; −1 when there is none. */
   #block = -1;
   #record = 0;
   #count = 0;
 
-  constructor(source: BlockSource, index: TableIndex) {
+  constructor(source: BlockSource, index: BlockRange, sieve?: KeySieve) {
+    this.#sieve = sieve;
     this.#source = source;
     this.#index = index;
   }
@@ -142,10 +145,10 @@ export class TableIterator implements RecordIterator {
   next(): void {
     assert(this.#record < this.#count, "next behind the end");
     this.#record++;
-    if (this.#record === this.#count && this.#block + 1 < this.#index.blockCount) {
+    if (this.#record === this.#count && this.#block + 1 < this.#index.endBlock) {
       this.#load(this.#block + 1);
     }
-    if (this.#record < this.#count) this.#decode();
+    if (this.#record < this.#count) this.#arrive();
   }
 
   seek(position: number): void {
@@ -153,11 +156,11 @@ export class TableIterator implements RecordIterator {
     const hash = hashOfPosition(position);
     this.#load(this.#index.blockBefore(position));
     this.#record = lowerBound(this.#buffer.words, 0, slot, hash);
-    while (this.#record === this.#count && this.#block + 1 < this.#index.blockCount) {
+    while (this.#record === this.#count && this.#block + 1 < this.#index.endBlock) {
       this.#load(this.#block + 1);
       this.#record = lowerBound(this.#buffer.words, 0, slot, hash);
     }
-    if (this.#record < this.#count) this.#decode();
+    if (this.#record < this.#count) this.#arrive();
   }
 
   /**
@@ -166,7 +169,7 @@ export class TableIterator implements RecordIterator {
    */
   skipTowards(query: KeyQuery): void {
     if (!this.isValid() || this.current.slot > query.slot) return;
-    const block = this.#index.locate(query);
+    const block = this.#index.locate?.(query) ?? -1;
     if (block <= this.#block) return;
     this.#load(block);
     this.#decode();
@@ -190,6 +193,12 @@ export class TableIterator implements RecordIterator {
       this.#block = block;
     }
     this.#count = recordCountAt(this.#buffer.words, 0);
+  }
+
+  #arrive(): void {
+    if (this.#sieve !== undefined)
+      this.#record = sift(this.#buffer.bytes, this.#count, this.#record, this.#sieve);
+    this.#decode();
   }
 
   #decode(): void {

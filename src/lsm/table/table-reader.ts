@@ -12,6 +12,7 @@ import { assert } from "../../base/assert.ts";
 import { Cached } from "../../base/disk/page-cache.ts";
 import { CorruptionError, DiskError } from "../../base/errors.ts";
 import { freeBuffer } from "../../base/memory/slab-pool.ts";
+import type { NameSearch } from "../keys/iterator.ts";
 import type { KeyQuery, RecordView } from "../keys/order-key.ts";
 import { LEVEL_COUNT } from "../manifest/version-edit.ts";
 import { findInBlock, isCompressed, openBlock } from "./block.ts";
@@ -67,6 +68,7 @@ export interface TableIteratorOptions {
   readonly readAheadBytes: number;
   /** True: through the cache, and ColdBlockError where find would say COLD. False: from the file, ahead. */
   readonly useCache: boolean;
+  readonly names?: NameSearch | undefined;
 }
 
 const NO_LOCATION = 0;
@@ -173,6 +175,10 @@ export class TableReader implements BlockSource, HeldTable {
     return this.#file.path;
   }
 
+  get hasNameBlocks(): boolean {
+    return this.#footer.nameBlockCount > 0;
+  }
+
   /** Hot. False: the table holds no record of any key with this slot and order hash. */
   mayContain(slot: number, hash: number): boolean {
     return this.#filter.mayContain(slot, hash);
@@ -268,7 +274,8 @@ export class TableReader implements BlockSource, HeldTable {
     const source = options.useCache
       ? this
       : new SequentialBlocks(this.#file, index, options.readAheadBytes);
-    return new TableIterator(source, index);
+    const { names } = options;
+    return new TableIterator(source, (names && index.names) ?? index, names?.sieve);
   }
 
   /** Reads and verifies the fingerprints; the caller holds them as long as it counts. */
@@ -375,11 +382,11 @@ export class TableReader implements BlockSource, HeldTable {
   }
 
   #takeIndex(section: Uint8Array): TableIndex {
-    const { blockCount, fingerprints, index } = this.#footer;
+    const { index } = this.#footer;
     const place = { path: this.path, offset: index.offset };
-    this.#index = new TableIndex(section, blockCount, fingerprints.offset, place);
+    this.#index = new TableIndex(section, this.#footer, place);
     freeBuffer(section);
-    this.#slots = this.#cache.register(blockCount);
+    this.#slots = this.#cache.register(this.#index.storedBlockCount);
     this.#locations = this.#slots.locations;
     this.#memory.addIndex(this, this.#index.memoryBytes + this.#locations.byteLength);
     return this.#index;

@@ -32,6 +32,7 @@ export interface OutputOptions {
   readonly filterBitsPerKey: number;
   readonly compression: Compression;
   /** See TableOptions. */
+  readonly format?: number | undefined;
   readonly unsyncedBytesMax?: number | undefined;
   readonly level: number;
   readonly clockMs: number;
@@ -145,8 +146,12 @@ export class TableWriter {
     const { directory, blockBytes, filterBitsPerKey, compression, level, clockMs } = this.#options;
     this.#file = this.#fileSystem.open(tablePath(directory, this.#nextId++), "create");
     const options = { blockBytes, filterBitsPerKey, compression, level, createdMs: clockMs };
-    const { unsyncedBytesMax } = this.#options;
-    this.#builder = new TableBuilder(this.#sparing(this.#file), { ...options, unsyncedBytesMax });
+    const { format, unsyncedBytesMax } = this.#options;
+    this.#builder = new TableBuilder(this.#sparing(this.#file), {
+      ...options,
+      format,
+      unsyncedBytesMax,
+    });
   }
 
   #sparing(file: File): TableOutput {

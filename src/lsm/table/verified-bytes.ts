@@ -36,7 +36,7 @@ export class VerifiedTableBytes {
     };
     this.#index ??= this.#readIndex();
     const index = this.#index;
-    for (let block = 0; block < index.blockCount && index.offsetOf(block) < end; block++) {
+    for (let block = 0; block < index.storedBlockCount && index.offsetOf(block) < end; block++) {
       const offset = index.offsetOf(block);
       const bytes = index.storedBytesOf(block);
       if (offset + bytes <= start) continue;
@@ -56,11 +56,11 @@ export class VerifiedTableBytes {
   }
 
   #readIndex(): TableIndex {
-    const { blockCount, fingerprints, index } = this.#footer;
+    const { index } = this.#footer;
     const place = { path: this.#file.path, offset: index.offset };
     const section = this.#fill(new Uint8Array(index.bytes), index.offset);
     checkSection("index", section, this.footerBytes, place);
-    return new TableIndex(section, blockCount, fingerprints.offset, place);
+    return new TableIndex(section, this.#footer, place);
   }
 
   #fill(into: Uint8Array, offset: number): Uint8Array {

@@ -4,6 +4,7 @@
  * Invariant: the manifest's state is the current version's, or one edit ahead of it while that edit is synced.
  * A failed edit is final: what reached the disk is unknown, so every later one fails too.
  */
+
 import { assert } from "../../base/assert.ts";
 import type { FileSystem } from "../../base/disk/file-system.ts";
 import { CorruptionError, DiskFullError } from "../../base/errors.ts";
@@ -24,6 +25,7 @@ import {
 import { BlockCache } from "../table/block-cache.ts";
 import { OpenFiles } from "../table/open-files.ts";
 import { ReadPace } from "../table/read-pace.ts";
+import { plainBytesOf } from "../table/table-format.ts";
 import { TableMemory } from "../table/table-memory.ts";
 import { TableReader, type TableReaderOptions } from "../table/table-reader.ts";
 import { tableIdOf, tablePath } from "../table/table-writer.ts";
@@ -182,8 +184,9 @@ export class TableStore {
         openedBytes = 0;
       }
       const moved = before.handles.get(table.id);
-      if (moved === undefined) openedBytes += table.bytes;
-      handles.set(table.id, moved ?? this.#open(table));
+      const handle = moved ?? this.#open(table);
+      if (moved === undefined) openedBytes += plainBytesOf(handle.reader.properties);
+      handles.set(table.id, handle);
     }
     await this.#manifest.append(edit, state);
     this.#version = new Version(state, handles);

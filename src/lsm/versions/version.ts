@@ -8,6 +8,7 @@
  */
 
 import { assert } from "../../base/assert.ts";
+import type { NameSearch } from "../keys/iterator.ts";
 import { MergingIterator } from "../keys/merging-iterator.ts";
 import { type KeyQuery, positionOf, type RecordView } from "../keys/order-key.ts";
 import {
@@ -18,9 +19,6 @@ import {
 } from "../manifest/version-edit.ts";
 import { FindStatus, type TableReader } from "../table/table-reader.ts";
 import { RunIterator } from "./run-iterator.ts";
-
-/** SCAN reads through the cache, a block at a time. */
-const SCAN_OPTIONS = { readAheadBytes: 0, useCache: true };
 
 /** One open table. Created with one user: the version. */
 export class TableHandle {
@@ -54,6 +52,8 @@ export class Version {
   coldReader: TableReader | undefined = undefined;
   /** Runs of tables in position order that do not overlap, newest first: flushes, then the levels below. */
   readonly #runs: (readonly TableMeta[])[];
+  /** The runs without tables that hold only parts. Made for the first scan. */
+  #runsWithKeys: (readonly TableMeta[])[] | undefined = undefined;
   readonly #readers: TableReader[][];
   readonly #minPositions: Float64Array[];
   readonly #maxPositions: Float64Array[];
@@ -112,13 +112,17 @@ export class Version {
    * The newest version of every (key, sub-key) of the tables that are not left out, in order. Valid while this version
    * is the current one.
    */
-  iterator(isLeftOut?: (table: TableMeta) => boolean): MergingIterator {
+  iterator(isLeftOut?: (table: TableMeta) => boolean, names?: NameSearch): MergingIterator {
+    this.#runsWithKeys ??= this.#runs.map((run) =>
+      run.filter((table) => this.reader(table).properties.keyCount > 0),
+    );
+    const all = names === undefined ? this.#runs : this.#runsWithKeys;
     const runs =
-      isLeftOut === undefined
-        ? this.#runs
-        : this.#runs.map((run) => run.filter((table) => !isLeftOut(table)));
+      isLeftOut === undefined ? all : all.map((run) => run.filter((table) => !isLeftOut(table)));
+    // SCAN reads through the cache, a block at a time.
+    const options = { readAheadBytes: 0, useCache: true, names };
     return new MergingIterator(
-      runs.map((run) => new RunIterator(run, (table) => this.reader(table).iterator(SCAN_OPTIONS))),
+      runs.map((run) => new RunIterator(run, (table) => this.reader(table).iterator(options))),
     );
   }
 

@@ -123,7 +123,7 @@ export interface VictimJob {
 
 export interface Victims {
   readonly keys: FoundKeys;
-  /** Their size in tables, before compression. */
+  /** Their size in tables. */
   readonly bytes: number;
   /** The first position that was not read. */
   readonly next: number;

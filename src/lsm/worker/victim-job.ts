@@ -15,6 +15,7 @@ import { hiddenBelow } from "../manifest/range-deletions.ts";
 import { level0Runs, type TableMeta, totalBytes } from "../manifest/version-edit.ts";
 import { bodyBytes } from "../table/block.ts";
 import { parseOwner } from "../table/far-part-list.ts";
+import { plainBytesOf } from "../table/table-format.ts";
 import { RunIterator } from "../versions/run-iterator.ts";
 import { EMPTY_RESULT, type JobSteps, type VictimJob } from "./storage-job.ts";
 import type { TablePool } from "./table-pool.ts";
@@ -61,7 +62,7 @@ export function* runVictims(job: VictimJob, pool: TablePool): JobSteps {
     }
     // The parts of a key follow its own record.
     const recordBytes = bodyBytes(record) + RECORD_OVERHEAD_BYTES;
-    if (isVictim) bytes += recordBytes;
+    if (isVictim) bytes += recordBytes * tables.storedShares[records.child]!;
     bytesRead += recordBytes;
     if (bytesRead < yieldAt) continue;
     yieldAt += SLICE_BYTES;
@@ -71,6 +72,8 @@ export function* runVictims(job: VictimJob, pool: TablePool): JobSteps {
 }
 
 class RankedTables {
+  /** For each run of the last iterator: the share of its current table that compression has left. */
+  readonly storedShares: number[] = [];
   readonly #job: VictimJob;
   readonly #pool: TablePool;
   readonly #hidden: Float64Array;
@@ -114,10 +117,15 @@ class RankedTables {
 
   iterator(readAheadBytes: number): MergingIterator {
     const { levels, directory } = this.#job;
-    const open = (table: TableMeta) =>
-      this.#pool.reader(directory, table).iterator({ readAheadBytes, useCache: false });
+    const open = (table: TableMeta, run: number) => {
+      const reader = this.#pool.reader(directory, table);
+      this.storedShares[run] = table.bytes / plainBytesOf(reader.properties);
+      return reader.iterator({ readAheadBytes, useCache: false });
+    };
     return new MergingIterator(
-      [...level0Runs(levels[0]!), ...levels.slice(1)].map((run) => new RunIterator(run, open)),
+      [...level0Runs(levels[0]!), ...levels.slice(1)].map(
+        (tables, run) => new RunIterator(tables, (table) => open(table, run)),
+      ),
     );
   }
 

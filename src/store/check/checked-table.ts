@@ -1,6 +1,6 @@
 /**
  * Iterates over a table's records and checks all of it on the way: every block's checksum, that each record is well
- * formed and where its key belongs, ascending order, and that index, filter, fingerprints and properties say what
+ * formed and where its key belongs, ascending order, and that names, index, filter, fingerprints and properties say what
  * the blocks say. A damaged block is reported and passed over.
  *
  * One pass does for the check of the table and for the count of keys, so a directory is read once.
@@ -31,6 +31,7 @@ import { partFilterHash, type TableProperties } from "../../lsm/table/table-form
 import type { TableIndex } from "../../lsm/table/table-index.ts";
 import { BlockBuffer } from "../../lsm/table/table-iterator.ts";
 import { TableStatistics } from "../../lsm/table/table-statistics.ts";
+import { NameCheck } from "./check-names.ts";
 import { valueProblem } from "./check-value.ts";
 import type { TableContext, TableParts } from "./table-parts.ts";
 
@@ -43,6 +44,7 @@ export class CheckedTable implements RecordIterator {
   readonly #parts: TableParts;
   readonly #index: TableIndex;
   readonly #path: string;
+  readonly #names: NameCheck | undefined;
   readonly #buffer = new BlockBuffer();
   readonly #statistics = new TableStatistics();
   /** What has been reported: once per kind, or one broken table would report every record. */
@@ -83,6 +85,7 @@ export class CheckedTable implements RecordIterator {
     this.#isDamaged = parts.isDamaged;
     this.#index = index;
     this.#path = parts.file.path;
+    this.#names = index.names && new NameCheck(parts.file, index, context.findings);
     this.#seedLow = context.seed?.low ?? 0;
     this.#seedHigh = context.seed?.high ?? 0;
   }
@@ -147,6 +150,7 @@ export class CheckedTable implements RecordIterator {
         }
       }
       this.#fingerprint++;
+      if (this.#skippedBlocks === 0) this.#names?.compare(record);
     }
     this.#statistics.add(record, positionOf(slot, hash));
   }
@@ -296,9 +300,12 @@ export class CheckedTable implements RecordIterator {
 
   /** All blocks have been read. */
   #finish(): void {
+    const index = this.#index;
+    this.#names?.finish(this.#skippedBlocks === 0);
+    this.#context.onRead(index.offsetOf(index.storedBlockCount) - index.offsetOf(index.blockCount));
     this.#parts.file.close();
     if (this.#skippedBlocks === 0) this.#checkSums();
-    this.#onEnd(this.#isDamaged);
+    this.#onEnd(this.#isDamaged || this.#names?.isDamaged === true);
   }
 
   #checkSums(): void {

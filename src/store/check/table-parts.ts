@@ -87,7 +87,7 @@ function readParts(context: TableContext, meta: TableMeta, file: File): TablePar
     decodeProperties(bytes, fileBytes, place),
   );
   const index = load("index", (bytes, place) => {
-    return new TableIndex(bytes, footer.blockCount, footer.fingerprints.offset, place);
+    return new TableIndex(bytes, footer, place);
   });
   const filter = load("filter", (bytes, place) => decodeFilter(bytes, footer, place));
   const fingerprints =

@@ -11,6 +11,7 @@
  * log and tables go, and INSTALL last. A start goes on with that wherever it was interrupted: a name that is not staged
  * any more has been moved.
  */
+
 import { z } from "zod";
 import { xxh64 } from "../../base/bytes/checksum.ts";
 import { type File, type FileSystem, readSmallFile } from "../../base/disk/file-system.ts";
@@ -20,6 +21,7 @@ import type { TableMeta, VersionState } from "../../lsm/manifest/version-edit.ts
 import { BlockCache } from "../../lsm/table/block-cache.ts";
 import { OpenFiles } from "../../lsm/table/open-files.ts";
 import { PATIENT_PACE } from "../../lsm/table/read-pace.ts";
+import { plainBytesOf } from "../../lsm/table/table-format.ts";
 import { openNamedTable } from "../../lsm/versions/table-store.ts";
 import { EpochRuns } from "../../wal/epoch-runs.ts";
 import {
@@ -168,13 +170,20 @@ export class CheckpointStaging {
     try {
       reader.fingerprints();
       const records = reader.iterator({ readAheadBytes: STEP_BYTES, useCache: false });
-      const perStep = Math.ceil((table.recordCount * STEP_BYTES) / table.bytes);
+      const perStep = Math.ceil((table.recordCount * STEP_BYTES) / plainBytesOf(reader.properties));
       let count = 0;
       for (records.seek(0); records.isValid(); records.next()) {
         count++;
         if (count % perStep === 0) yield;
       }
       if (count !== table.recordCount) throw this.#damage(tableName(table), "records are missing");
+      if (!reader.hasNameBlocks) return;
+      const names = reader.iterator({
+        readAheadBytes: STEP_BYTES / 8,
+        useCache: false,
+        names: { sieve: undefined },
+      });
+      for (names.seek(0); names.isValid(); names.next()) if (++count % perStep === 0) yield;
     } finally {
       reader.close();
     }

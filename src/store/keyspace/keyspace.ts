@@ -2,6 +2,7 @@
 
 import { EXPIRY_UNDECLARED } from "../../base/reply-errors.ts";
 import { DATABASE_COUNT_MAX } from "../../base/slots/database.ts";
+import type { Glob } from "../../base/text/glob.ts";
 import type { Records } from "../records/records.ts";
 import type { StoreParts } from "../store-parts.ts";
 import { SEGMENT_FULL } from "../units/interrupt.ts";
@@ -101,11 +102,14 @@ export class Keyspace {
     return this.#store.databases.approximateSizes().reduce((sum, keys) => sum + keys);
   }
 
-  /** Returns about `count` keys from `cursor` on. The scan ends at `limit`. REQUIRES: a unit is open. */
-  scan(cursor: number, count: number, limit?: number): ScanPage {
+  /** Returns about `count` keys from `cursor` on, or fewer that match `glob`. The scan ends at `limit`. REQUIRES: a unit is open. */
+  scan(cursor: number, count: number, limit?: number, glob?: Glob): ScanPage {
     this.#records.tagNewest();
     const expiryMs = this.#store.work.isOfFeed ? 0 : this.#store.nowMs;
-    const page = this.#scan.page(cursor, count, expiryMs, !this.#records.hasWrites, limit);
+    const page = this.#scan.page(cursor, count, expiryMs, !this.#records.hasWrites, {
+      limit,
+      glob,
+    });
     this.noteExpired();
     return page;
   }

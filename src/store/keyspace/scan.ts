@@ -5,9 +5,11 @@
  * no state anywhere, so it stays valid after a restart: a key that exists during the whole scan is returned at
  * least once, all keys of one position together. No page costs more than a bounded number of records.
  * Slots count from the first one of the key space.
+ *
+ * A pattern drops most other keys where they are stored, before they are merged, looked up or copied. The rest count as keys of the page.
  */
 
-import { copyBytes } from "../../base/bytes/bytes.ts";
+import type { HashSeed } from "../../base/record/order-hash.ts";
 import {
   CHUNK_SUB_KEY_BYTES,
   hashAt,
@@ -18,7 +20,8 @@ import {
   typeAt,
 } from "../../base/record/record.ts";
 import { endSlotOf, firstSlotOf, STORED_SLOT_COUNT } from "../../base/slots/database.ts";
-import { SLOT_COUNT } from "../../base/slots/slot.ts";
+import { SLOT_COUNT, type SlotHash } from "../../base/slots/slot.ts";
+import type { Glob } from "../../base/text/glob.ts";
 import type { RecordIterator } from "../../lsm/keys/iterator.ts";
 import {
   emptyQuery,
@@ -41,8 +44,9 @@ import type { KeyCounts } from "../log/key-counts.ts";
 import type { Resident } from "../log/resident.ts";
 import type { Segments } from "../log/segments.ts";
 import type { SlotMoves } from "../log/slot-moves.ts";
-import { contentOf } from "../types/collections/root.ts";
 import { Postponed } from "../units/interrupt.ts";
+import { KeyPattern } from "./key-pattern.ts";
+import { ScannedKey } from "./scanned-key.ts";
 
 /** Cursors are below. */
 export const POSITIONS = SLOT_COUNT * SLOT_POSITIONS;
@@ -60,21 +64,15 @@ const REMEMBERED_MIN = 256;
 /** A candidate's place in its chain: hash below the chain's bits * ORDER_STEP + index; exact below 2^53. */
 const ORDER_STEP = 2 ** 27;
 const ORDER_INITIAL = 64;
-const NO_KEY = Buffer.alloc(0);
-const NO_KEYS: readonly ScannedKey[] = [];
 
 /** Cursors of a key space are below this. */
 export const positionsOf = (space: number): number =>
   (endSlotOf(space) - firstSlotOf(space)) * SLOT_POSITIONS;
 
-export interface ScannedKey {
-  readonly key: Buffer;
-  readonly position: number;
-  /** PageContent of a collection; 0: a string. */
-  readonly content: number;
-  /** The place of its record among the copies of pageWithCopies(); then `key` may be empty. */
-  readonly copyStart?: number;
-  readonly copyEnd?: number;
+export interface ScanScope {
+  /** The position at which the scan ends. */
+  readonly limit?: number | undefined;
+  readonly glob?: Glob | undefined;
 }
 
 /** Takes copies of records. */
@@ -95,23 +93,19 @@ export interface ScanPage {
  */
 class Candidates {
   chain = -1;
+  count = 0;
   /** Segment number and head of the chain, for each segment that has the chain. */
-  readonly heads: number[] = [];
+  heads: readonly number[] = [];
   readonly residents: Resident[] = [];
   readonly offsets: number[] = [];
-  /** The first `offsets.length`, ascending: position within the chain * ORDER_STEP + index into the other two. */
+  /** The first `count`, ascending: position within the chain * ORDER_STEP + index into the other two. */
   order = new Float64Array(ORDER_INITIAL);
   #resident: Resident | undefined = undefined;
-
-  get count(): number {
-    return this.offsets.length;
-  }
 
   /** Empties the list, for another chain. */
   begin(chain: number): void {
     this.chain = chain;
-    this.residents.length = 0;
-    this.offsets.length = 0;
+    this.count = 0;
   }
 
   addAll(resident: Resident): void {
@@ -119,12 +113,25 @@ class Candidates {
     resident.memory.eachInChain(this.chain, this.#add);
   }
 
+  /** Removes the candidates that the pattern drops. */
+  sift(pattern: KeyPattern): void {
+    let kept = 0;
+    for (let index = 0; index < this.count; index++) {
+      const { words, bytes } = this.residents[index]!.segment;
+      const offset = this.offsets[index]!;
+      const start = keyStartAt(words, offset);
+      if (!pattern.drops(bytes, start, start + keyBytesAt(words, offset)))
+        this.order[kept++] = this.order[index]!;
+    }
+    this.count = kept;
+  }
+
   sort(): void {
     if (this.count > 1) this.order.subarray(0, this.count).sort();
   }
 
   readonly #add = (offset: number): void => {
-    const index = this.count;
+    const index = this.count++;
     if (index === this.order.length) {
       const grown = new Float64Array(index * 2);
       grown.set(this.order);
@@ -133,8 +140,8 @@ class Candidates {
     const resident = this.#resident!;
     const place = hashAt(resident.segment.words, offset) % CHAIN_POSITIONS;
     this.order[index] = place * ORDER_STEP + index;
-    this.residents.push(resident);
-    this.offsets.push(offset);
+    this.residents[index] = resident;
+    this.offsets[index] = offset;
   };
 }
 
@@ -144,6 +151,8 @@ export interface ScanParts {
   readonly counts: KeyCounts;
   readonly segments: Segments;
   readonly slotMoves: SlotMoves;
+  readonly seed: HashSeed;
+  readonly slotHash: SlotHash;
 }
 
 export class KeyScan {
@@ -160,9 +169,13 @@ export class KeyScan {
   #bytesMax = SCAN_BYTES_MAX;
   /** Undefined unless pageWithCopies() runs. */
   #copies: RecordCopies | undefined = undefined;
+  /** Undefined if the current page wants all keys. */
+  #pattern: KeyPattern | undefined = undefined;
+  /** Live keys of the current page that the pattern has not dropped, and does not match. */
+  #missCount = 0;
   /** The time at which the current page decides what has expired. */
   #nowMs = 0;
-  /** The position up to which tableKeys() has returned all keys. */
+  /** The position up to which addTableKeys() has added all keys. */
   #tablesEnd = 0;
   #candidates = new Candidates();
   /** The long chain that was sorted last. The keys of one hash tag form such a chain, and take many pages. */
@@ -179,25 +192,28 @@ export class KeyScan {
   /**
    * Returns live keys from position `cursor` on: at least `count`, unless the keys or the work allowed for a page end first.
    *
-   * `isSettled` means that no open unit has written, so the result may be remembered. The scan ends at position `limit`; the
-   * last chain may still return a few keys after it.
+   * `isSettled` means that no open unit has written, so the result may be remembered.
    */
   page(
     cursor: number,
     count: number,
     nowMs: number,
     isSettled: boolean,
-    limit = POSITIONS,
+    { limit = POSITIONS, glob }: ScanScope = {},
   ): ScanPage {
     const { space } = this.#selection;
-    if (space === 0) return this.#page(cursor, count, nowMs, isSettled, limit);
+    const { seed, slotHash } = this.#parts;
+    this.#pattern =
+      glob === undefined || glob.isEverything ? undefined : new KeyPattern(glob, count);
+    const [from, to] = this.#pattern?.placeIn(space, seed, slotHash) ?? [
+      0,
+      Number.POSITIVE_INFINITY,
+    ];
     const base = positionOf(firstSlotOf(space), 0);
-    const end = base + Math.min(limit, positionsOf(space));
-    const { next, keys } = this.#page(base + cursor, count, nowMs, isSettled, end);
-    return {
-      next: next === 0 ? 0 : next - base,
-      keys: keys.map((key) => ({ ...key, position: key.position - base })),
-    };
+    const end = Math.min(base + limit, base + positionsOf(space), to);
+    const { next, keys } = this.#page(Math.max(base + cursor, from), count, nowMs, isSettled, end);
+    if (base > 0) for (const key of keys) key.position -= base;
+    return { next: next === 0 ? 0 : next - base, keys };
   }
 
   /**
@@ -210,6 +226,7 @@ export class KeyScan {
     copies: RecordCopies,
   ): ScanPage {
     copies.length = 0;
+    this.#pattern = undefined;
     this.#copies = copies;
     this.#bytesMax = bounds.bytesMax;
     try {
@@ -226,22 +243,36 @@ export class KeyScan {
     if (cursor >= limit) return { next: 0, keys };
     const tables = this.#tablesFrom(cursor);
     const unflushed = this.#parts.segments.unflushed;
-    this.#examined = this.#keyBytes = 0;
+    this.#examined = this.#keyBytes = this.#missCount = 0;
+    this.#candidates.residents.length = 0;
     this.#nowMs = nowMs;
     let position = cursor;
     while (position < limit) {
       const chain = this.#nextChain(unflushed, position, limit, tables);
       if (chain * CHAIN_POSITIONS >= limit) return { next: 0, keys };
       const start = Math.max(position, chain * CHAIN_POSITIONS);
-      const end = (chain + 1) * CHAIN_POSITIONS;
-      const room = count - keys.length;
-      const fromTables = this.#tableKeys(tables, end, room);
+      const end = Math.min((chain + 1) * CHAIN_POSITIONS, limit);
+      const room = count - keys.length - this.#missCount;
       const candidates = this.#candidatesOf(unflushed, chain, isSettled);
-      position = this.#merge(keys, fromTables, candidates, start, room);
-      if (position < end || keys.length >= count || this.#examined > EXAMINED_MAX) break;
-      if (this.#keyBytes >= this.#bytesMax) break;
+      if (candidates.count === 0) {
+        this.#keyBytes = this.#addTableKeys(keys, tables, end, room);
+        position = this.#tablesEnd;
+      } else {
+        const fromTables: ScannedKey[] = [];
+        this.#addTableKeys(fromTables, tables, end, room);
+        position = this.#merge(keys, fromTables, candidates, start, room);
+      }
+      if (position < end || keys.length + this.#missCount >= count || this.#isSpent(this.#keyBytes))
+        break;
     }
     return { next: position < limit ? position : 0, keys };
+  }
+
+  /** Whether a page with keys of `keyBytes` has done all the work that it may. */
+  #isSpent(keyBytes: number): boolean {
+    return (
+      this.#examined > EXAMINED_MAX || keyBytes >= this.#bytesMax || this.#pattern?.isSpent === true
+    );
   }
 
   /**
@@ -340,7 +371,8 @@ export class KeyScan {
   }
 
   #tablesFrom(cursor: number): RecordIterator {
-    const iterator = this.#parts.lsm.iterator(this.#hasLeft);
+    const names = this.#copies === undefined ? { sieve: this.#pattern } : undefined;
+    const iterator = this.#parts.lsm.iterator(this.#hasLeft, names);
     iterator.seek(cursor);
     return iterator;
   }
@@ -370,18 +402,18 @@ export class KeyScan {
   /** Records of one chain of the unflushed segments, sorted by position; valid until the next call. */
   #candidatesOf(unflushed: readonly Resident[], chain: number, isSettled: boolean): Candidates {
     const candidates = this.#candidates;
-    const { heads } = candidates;
-    heads.length = 0;
-    for (const { segment, memory } of unflushed) {
-      if (memory.headOf(chain) !== 0) heads.push(segment.number, memory.headOf(chain));
-    }
     const remembered = this.#remembered;
-    if (remembered?.chain === chain && isSameList(remembered.heads, heads)) return remembered;
+    if (remembered?.chain === chain && isSameList(remembered.heads, headsOf(unflushed, chain)))
+      return remembered;
     candidates.begin(chain);
     for (const resident of unflushed) candidates.addAll(resident);
+    // A long chain is kept for other patterns, too.
+    if (this.#pattern !== undefined && candidates.count <= REMEMBERED_MIN)
+      candidates.sift(this.#pattern);
     candidates.sort();
     // Records are only ever added to a chain, and the newest one is its head: the same heads, the same records.
     if (isSettled && candidates.count > REMEMBERED_MIN) {
+      candidates.heads = headsOf(unflushed, chain);
       this.#remembered = candidates;
       this.#candidates = new Candidates();
     }
@@ -414,13 +446,14 @@ export class KeyScan {
       if (position >= this.#tablesEnd) break;
       const isFull =
         keys.length >= full || looked > EXAMINED_MAX || this.#keyBytes >= this.#bytesMax;
-      if (isFull && position !== previous) {
+      const isOverdue = looked > 0 && this.#pattern?.isOverdue === true;
+      if ((isFull || isOverdue) && position !== previous) {
         next = position;
         break;
       }
       previous = position;
       if (inTables === position) {
-        this.#keyBytes += bytesOf(fromTables[table]!);
+        this.#keyBytes += fromTables[table]!.pageBytes;
         keys.push(fromTables[table++]!);
       } else {
         looked++;
@@ -437,6 +470,7 @@ export class KeyScan {
     const resident = candidates.residents[index]!;
     const offset = candidates.offsets[index]!;
     this.#queryAt(resident, offset);
+    if (!this.#matches(this.#query)) return;
     const newest = memtable.find(this.#query, this.#query.hash);
     // The key is in the chain of each segment that it was written to; the newest one speaks for it.
     if (newest === 0 || memtable.segmentAt(newest) !== resident.memory) return;
@@ -445,42 +479,43 @@ export class KeyScan {
     if (!isLiveType(view.type) || this.#hasExpired(view)) return;
     if (this.#parts.slotMoves.isImporting(view.slot)) return;
     const position = positionOf(view.slot, view.hash);
-    const key = copyKey(view);
+    const scanned = new ScannedKey(view, position);
     // A deletion of all keys can leave a key twice in a chain.
     for (let i = keys.length - 1; i >= 0 && keys[i]!.position === position; i--) {
-      if (keys[i]!.key.equals(key)) return;
+      if (keys[i]!.key.equals(scanned.key)) return;
     }
-    const scanned = this.#copy(view, key, position) ?? { key, position, content: contentOf(view) };
-    this.#keyBytes += bytesOf(scanned);
+    this.#copy(view, scanned);
+    this.#keyBytes += scanned.pageBytes;
     keys.push(scanned);
   }
 
-  /** Returns undefined unless the current page copies this record. */
-  #copy(view: RecordView, key: Buffer, position: number): ScannedKey | undefined {
-    const copies = this.#copies;
-    if (copies === undefined || view.type !== RecordType.VALUE) return undefined;
-    const copyStart = copies.length;
-    copies.add(view);
-    return { key, position, content: 0, copyStart, copyEnd: copies.length };
+  #matches({ bytes, keyStart, keyEnd }: KeyQuery | RecordView): boolean {
+    return this.#pattern === undefined || this.#pattern.matches(bytes, keyStart, keyEnd);
   }
 
-  /** About `room` live keys of tables before position `end`: all up to #tablesEnd. */
-  #tableKeys(tables: RecordIterator, end: number, room: number): readonly ScannedKey[] {
+  /** Copies the record, if the current page takes copies of its kind. */
+  #copy(view: RecordView, scanned: ScannedKey): void {
+    const copies = this.#copies;
+    if (copies === undefined || view.type !== RecordType.VALUE) return;
+    scanned.copyStart = copies.length;
+    copies.add(view);
+    scanned.copyEnd = copies.length;
+  }
+
+  /** Appends about `room` live keys of tables before position `end`: all up to #tablesEnd. Returns the page's bytes with them. */
+  #addTableKeys(keys: ScannedKey[], tables: RecordIterator, end: number, room: number): number {
     this.#tablesEnd = end;
-    if (!tables.isValid() || positionOf(tables.current.slot, tables.current.hash) >= end)
-      return NO_KEYS;
-    const keys: ScannedKey[] = [];
     let previous = -1;
-    let keyBytes = 0;
+    let keyBytes = this.#keyBytes;
+    const full = keys.length + this.#missCount + room;
     for (; tables.isValid(); tables.next()) {
       const view = tables.current;
       const position = positionOf(view.slot, view.hash);
       if (position >= end) break;
-      const isFull =
-        keys.length >= room || this.#examined > EXAMINED_MAX || keyBytes >= this.#bytesMax;
+      const isFull = keys.length + this.#missCount >= full || this.#isSpent(keyBytes);
       if (isFull && previous >= 0 && position !== previous) {
         this.#tablesEnd = position;
-        return keys;
+        break;
       }
       previous = position;
       this.#examined++;
@@ -488,19 +523,22 @@ export class KeyScan {
         this.#skipParts(tables);
         continue;
       }
-      if (!isLiveType(view.type)) continue;
-      if (this.#hasExpired(view)) continue;
-      if (this.#parts.slotMoves.isImporting(view.slot)) continue;
-      if (this.#isNewerInMemory(view)) continue;
-      const scanned = this.#copy(view, NO_KEY, position) ?? {
-        key: copyKey(view),
-        position,
-        content: contentOf(view),
-      };
-      keyBytes += bytesOf(scanned);
+      if (!this.#isListed(view)) continue;
+      const scanned = new ScannedKey(view, position);
+      this.#copy(view, scanned);
+      keyBytes += scanned.pageBytes;
       keys.push(scanned);
     }
-    return keys;
+    return keyBytes;
+  }
+
+  /** Returns true if the page lists the key of this record of tables. */
+  #isListed(view: RecordView): boolean {
+    if (!isLiveType(view.type) || this.#hasExpired(view)) return false;
+    if (this.#parts.slotMoves.isImporting(view.slot) || this.#isNewerInMemory(view)) return false;
+    if (this.#matches(view)) return true;
+    this.#missCount++;
+    return false;
   }
 
   /** The parts of a large value are thousands of blocks: the current record is the last one of them that is read. */
@@ -559,14 +597,10 @@ function isBehind(position: number, slotStart: number): boolean {
   return position === 0 || position >= slotStart + SLOT_POSITIONS;
 }
 
-function copyKey({ bytes, keyStart, keyEnd }: RecordView): Buffer {
-  const key = Buffer.allocUnsafe(keyEnd - keyStart);
-  copyBytes(bytes, keyStart, keyEnd, key, 0);
-  return key;
-}
-
-function bytesOf({ key, copyStart, copyEnd }: ScannedKey): number {
-  return copyEnd === undefined ? key.length : copyEnd - copyStart!;
+function headsOf(unflushed: readonly Resident[], chain: number): number[] {
+  return unflushed.flatMap(({ segment, memory }) =>
+    memory.headOf(chain) === 0 ? [] : [segment.number, memory.headOf(chain)],
+  );
 }
 
 function isSameList(one: readonly number[], other: readonly number[]): boolean {

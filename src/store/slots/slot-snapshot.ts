@@ -16,7 +16,8 @@ import {
 } from "../../base/record/record.ts";
 import type { SlotRange } from "../../base/slots/slot-ranges.ts";
 import { isInParts, isLiveType, positionOf, RecordView } from "../../lsm/keys/order-key.ts";
-import type { KeyScan, ScannedKey } from "../keyspace/scan.ts";
+import type { KeyScan } from "../keyspace/scan.ts";
+import type { ScannedKey } from "../keyspace/scanned-key.ts";
 import type { Records } from "../records/records.ts";
 import { decodeRoot, partCount, partNumberAt, type Root } from "../types/collections/root.ts";
 import type { KeyGuard, KeyGuards } from "../units/key-guards.ts";
@@ -185,11 +186,12 @@ export class SlotSnapshot {
   #readKeys(keys: readonly ScannedKey[], bytesMax: number): number | undefined {
     let size = 0;
     let last = -1;
-    for (const { key, position, copyStart, copyEnd } of keys) {
+    for (const scanned of keys) {
+      const { position, copyStart, copyEnd } = scanned;
       if (size >= bytesMax && position !== last) return position;
       last = position;
       if (copyStart === undefined || copyEnd === undefined) {
-        size += this.#readKey(key);
+        size += this.#readKey(scanned.key);
       } else {
         this.#piece.addFrom(this.#copies, copyStart, copyEnd);
         size += copyEnd - copyStart;

@@ -19,6 +19,7 @@ import type { Values } from "../types/strings/values.ts";
 import { SUSPENDED } from "../units/interrupt.ts";
 import { DATA_FULL, type EvictingStore, Eviction } from "./eviction.ts";
 import { ExpiryRounds } from "./expiry-rounds.ts";
+import { raiseTableFormat } from "./format-raise.ts";
 import { KeyRemover, type RemovingStore } from "./key-remover.ts";
 import { ManualCompaction } from "./manual-compaction.ts";
 import { Throttle } from "./throttle.ts";
@@ -125,6 +126,7 @@ export class Housekeeping {
     if (!isNearLimit || space !== "busy") this.#tidying.tidy(space, !isNearLimit);
     if (!this.mayWrite) return;
     segments.endWide();
+    raiseTableFormat(this.#parts);
     this.#store.indexes.maintain();
     for (const chunks of this.#parts.replay.orphans.take()) void this.#values.hideStaged(chunks);
     if (pipeline.isTimeStill && this.#haveSomeTime(log.clockMs)) {

@@ -107,14 +107,14 @@ export class Tidying {
     return true;
   }
 
-  /** Merges all tables if many keys are in several of them. Stops when the rest ends. */
+  /** Merges all tables if many keys are in several of them, or wait for compression. Stops when the rest ends. */
   #merge(): boolean {
     if (this.#isMerging) return true;
     const { lsm, segments } = this.#parts;
     const bytes = lsm.info.levels.map((level) => level.bytes);
     const last = bytes.findLastIndex((level) => level > 0);
     const above = last < 0 ? 0 : this.#tableBytes - bytes[last]!;
-    if (!this.#isWorth(above)) return false;
+    if (!this.#isWorth(last === 0 && lsm.isLevel0Outdated ? bytes[0]! : above)) return false;
     this.#isMerging = true;
     const merged = lsm
       .compactAll(() => this.#calmSeconds > 0 && this.#isCalm)
