@@ -48,6 +48,9 @@ export const SEARCH_RULES_FORMAT = 7;
 /** Tables with name blocks or LZ4 need this format (lsm/table/table-format.ts). */
 export const NAMES_FORMAT = 7;
 
+/** A catalog of search indexes with changes after it needs this format (search/index/catalog-file.ts). */
+export const CATALOG_CHANGES_FORMAT = 7;
+
 /** Returns the latest format that `version` of dkv reads. A text that is no version reads the first format only. */
 export function formatOfVersion(version: string, formats = FORMATS): number {
   const row = formats.findLast(({ since }) => compareVersions(since, version) <= 0);

@@ -11,7 +11,6 @@ import { shardedCluster } from "../../execution/cluster-context.ts";
 import type { CommandContext } from "../../execution/handler.ts";
 import { READ_ONLY } from "../../execution/router.ts";
 import {
-  findDefinition,
   type IndexCatalog,
   type IndexDefinition,
 } from "../../search/index/catalog.ts";
@@ -112,6 +111,6 @@ export function catalogOf(context: CommandContext): IndexCatalog {
 
 /** `name` may be an alias. */
 export function definitionOf(context: CommandContext, name: string): IndexDefinition | undefined {
-  if (isAnsweredHere(context)) return findDefinition(indexesOf(context.store).catalog, name);
+  if (isAnsweredHere(context)) return indexesOf(context.store).table.definitionOf(name);
   return answersOf<IndexDefinition | undefined>(context, { ask: "definition", name }, 1)[0];
 }

@@ -5,7 +5,6 @@ import { SYSTEM_USER } from "../../execution/access/user.ts";
 import { shardedCluster } from "../../execution/cluster-context.ts";
 import { inSteps } from "../../execution/command-steps.ts";
 import type { CommandContext, Handler, Handlers } from "../../execution/handler.ts";
-import { findDefinition } from "../../search/index/catalog.ts";
 import { indexesOf } from "../../search/index/indexes.ts";
 import type { Steps } from "../../store/jobs/job.ts";
 import { SUSPENDED } from "../../store/units/interrupt.ts";
@@ -33,7 +32,7 @@ function* answerOf(context: CommandContext, question: SetQuestion): Steps<unknow
     case "catalog":
       return indexesOf(store).catalog;
     case "definition":
-      return findDefinition(indexesOf(store).catalog, question.name);
+      return indexesOf(store).table.definitionOf(question.name);
     case "figures":
       return figuresOf(store, question.name);
     case "arrivals":

@@ -6,7 +6,6 @@ import {
   decodeNumber,
   EMPTIED,
   exactRange,
-  numberRange,
   TermKind,
   valueOfTerm,
 } from "../index/terms.ts";
@@ -20,7 +19,6 @@ const HIDING_KINDS: readonly string[] = [
   TermKind.UNREAD,
   TermKind.EMPTIED,
 ];
-const ALL_UNREAD = numberRange(TermKind.UNREAD, 0, 0, Infinity);
 /** A column of sort values has so many bytes of a long one. */
 export const SORT_PREFIX_BYTES = 65;
 
@@ -78,8 +76,7 @@ export class IndexCaches implements IndexWatcher {
   get quietUntilMs(): number {
     if (this.#quietUntilMs !== undefined) return this.#quietUntilMs;
     const index = this.#index.open();
-    const isSettled =
-      (index.postings.first(exactRange(EMPTIED)) ?? index.postings.first(ALL_UNREAD)) === undefined;
+const isSettled = index.postings.first(exactRange(EMPTIED)) === undefined && !index.hasUnread;
     const untilMs = isSettled
       ? Math.min(index.firstExpiry("expiry"), index.firstExpiry("fieldExpiry"))
       : -1;

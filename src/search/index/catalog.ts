@@ -11,9 +11,9 @@ import type { VectorSpec } from "../vectors/vector-spec.ts";
 
 export const FIELDS_MAX = 256;
 export const WEIGHT_MAX = 1e6;
-const INDEXES_MAX = 64;
+const INDEXES_MAX = 4096;
 const DELETIONS_MAX = 256;
-const CATALOG_BYTES_MAX = 512 * 1024;
+const CATALOG_BYTES_MAX = 8 << 20;
 
 /** In the order of FT.INFO. */
 export const FIELD_FLAGS = [
@@ -119,7 +119,8 @@ export function coversKey({ prefixes }: IndexDefinition, key: string): boolean {
 }
 
 /** Returns true if `later` is the index `earlier`, with any number of further fields. */
-export function isExtension(earlier: IndexDefinition, later: IndexDefinition): boolean {
+export function isExtension(earlier: IndexDefinition, later: IndexDefinition | undefined): boolean {
+ if (later === undefined || later === earlier) return later === earlier;
   const fields = later.fields.slice(0, earlier.fields.length);
   const { source, skipsScan } = earlier;
   return Bun.deepEquals(earlier, { ...later, fields, source, skipsScan });
@@ -131,18 +132,25 @@ function newestFirst(left: CatalogEntry, right: CatalogEntry): number {
 
 /** The result is the same in whatever order, and however often, the entries come. */
 export function newestEntries(entries: IndexCatalog): IndexCatalog {
-  const byName = Map.groupBy(entries.toSorted(newestFirst), ({ name }) => name);
+  const names = new Set<string>();
   let deletions = 0;
-  return [...byName.values()]
-    .map(([newest]) => newest!)
+  return entries.toSorted(newestFirst).filter(({ name }) => !names.has(name) && names.add(name))
     .filter((entry) => !isDeletion(entry) || deletions++ < DELETIONS_MAX);
+}
+
+const entryBytes = new WeakMap<CatalogEntry, number>();
+
+function bytesOfEntry(entry: CatalogEntry): number {
+  const bytes = entryBytes.get(entry) ?? JSON.stringify(entry).length;
+  entryBytes.set(entry, bytes);
+  return bytes;
 }
 
 /** Throws a CommandError if a command may not make the catalog so large. */
 export function checkCatalog(catalog: IndexCatalog): void {
   if (definitionsOf(catalog).length > INDEXES_MAX)
     throw new CommandError(`ERR there are at most ${INDEXES_MAX} indexes: drop one first`);
-  if (JSON.stringify(catalog).length > CATALOG_BYTES_MAX)
+  if (catalog.reduce((sum, entry) => sum + bytesOfEntry(entry), 0) > CATALOG_BYTES_MAX)
     throw new CommandError(
       `ERR all definitions and aliases together have at most ${CATALOG_BYTES_MAX} bytes: drop some first`,
     );

@@ -8,6 +8,7 @@
  *   - keeps the lists of vectors in shape
  */
 
+import type { IndexTable } from "./index-table.ts";
 import { WorkGroup } from "../../base/scheduler.ts";
 import { SLOT_COUNT } from "../../base/slots/slot.ts";
 import { SLOT_POSITIONS } from "../../lsm/keys/order-key.ts";
@@ -26,7 +27,7 @@ const UNIT_STEPS = 256;
 
 const SCANNED_KEYS = 64;
 
-export interface SweptStore {
+interface SweptStore {
   database: number;
   readonly nowMs: number;
   readonly keepsExpired: boolean;
@@ -47,16 +48,16 @@ export interface SweptStore {
 }
 
 interface SweptIndexes {
-  readonly all: readonly SearchIndex[];
+  readonly table: IndexTable;
   asStored(action: () => void): void;
 }
 
 export class IndexSweeps {
   readonly #store: SweptStore;
   readonly #indexes: SweptIndexes;
-  /** The number of indexes, from the last one that had work, that are known to have none. */
-  #idleCount = 0;
-  #turn = 0;
+  /** The indexes that may have work. They take turns. */
+  readonly #due = new Set<SearchIndex>();
+  #mustLookAtAll = false;
   #isRunning = false;
   #steps = 0;
 
@@ -66,23 +67,37 @@ export class IndexSweeps {
   }
 
   /** Begins in a later turn, and ends when no index has work. Rejects only with an error that ends the process. */
-  async run(): Promise<void> {
+  async run(index?: SearchIndex): Promise<void> {
     const store = this.#store;
-    this.#idleCount = 0;
+    if (index === undefined) this.#mustLookAtAll = true;
+    else this.#due.add(index);
     if (this.#isRunning) return;
     this.#isRunning = true;
-    for (let count = 1; this.#idleCount < count; this.#turn++) {
+    while (this.#mustLookAtAll || this.#due.size > 0) {
       await this.#nextTurn(WorkGroup.UPKEEP);
       if (!this.#mayWrite) break;
-      this.#idleCount++;
-      const unit = store.runUnit(() => {
-        const all = this.#mayWrite ? this.#indexes.all : [];
-        count = all.length;
-        if (count > 0) this.#indexes.asStored(() => this.#sweep(all[this.#turn % count]!));
+      await store.runUnit(() => this.#mayWrite && this.#sweepFirst()).catch((error) => {
+        const [failed] = this.#due;
+        this.#due.delete(failed!);
+        this.#mustLookAtAll = false;
+        store.boundary.refusalOf(error, { work: "index" });
       });
-      await unit.catch((error) => store.boundary.refusalOf(error, { work: "index" }));
     }
+    this.#due.clear();
     this.#isRunning = false;
+  }
+
+  #sweepFirst(): void {
+    const { table } = this.#indexes;
+    if (this.#mustLookAtAll) for (const index of table.all) if (index.sweepDueMs <= this.#store.nowMs) this.#due.add(index);
+    this.#mustLookAtAll = false;
+    const [index] = this.#due;
+    if (index === undefined) return;
+    this.#indexes.asStored(() => {
+      const hasMore = table.has(index) && this.#sweep(index);
+      this.#due.delete(index);
+      if (hasMore) this.#due.add(index);
+    });
   }
 
   /** Stops at a refusal: the remaining keys stay unread until their slot opens. */
@@ -93,8 +108,7 @@ export class IndexSweeps {
     const settleSome = (): void => {
       this.#steps = 0;
       for (next = first; next < keys.length && (next === first || !this.#isUnitFull); next++)
-        for (const index of this.#indexes.all)
-          if (coversKey(index.definition, keys[next]!)) index.settle(keys[next]!, arrivals);
+        for (const index of this.#indexes.table.covering(keys[next]!)) index.settle(keys[next]!, arrivals);
     };
     try {
       for (; first < keys.length; first = next) {
@@ -126,8 +140,8 @@ export class IndexSweeps {
     return this.#store.shouldYield();
   }
 
-  /** Each kind of work gets a step in each round, so none starves. */
-  #sweep(index: SearchIndex): void {
+  /** Each kind of work gets a step in each round, so none starves. Returns false if there was none. */
+  #sweep(index: SearchIndex): boolean {
     const mayGrow = this.#store.housekeeping.refusal === undefined;
     let chores = [
       () => releaseDead(index),
@@ -142,7 +156,10 @@ export class IndexSweeps {
       chores = chores.filter((step) => step());
       this.#steps++;
     } while (chores.length > 0 && !this.#isUnitFull);
-    if (chores.length > 0 || this.#steps > 1) this.#idleCount = 0;
+    if (chores.length > 0 || this.#steps > 1) return true;
+    const isWaiting = !mayGrow || index.open().root.fillCursor !== FILLED || index.hasUnread;
+    if (!isWaiting) index.sweepDueMs = index.firstExpiry("expiry");
+    return false;
   }
 
   /** Returns false if it has nothing to do now, as the other steps do. */

@@ -464,6 +464,28 @@ export class PostingTree extends IndexTree {
   }
 }
 
+/** The trees of one index, with the copies of their pages. */
+export class IndexTrees {
+  readonly pages: StreamPages;
+  readonly names: NameTree;
+  readonly heads: TextTree;
+  readonly termLists: TextTree;
+  readonly postings: PostingTree;
+  readonly lengths: LengthTree;
+  /** In the order of the root's tops. */
+  readonly all: readonly { top: number }[];
+
+  constructor(pages: StreamPages, onPosting: (term: string, document: number) => void) {
+    this.pages = pages;
+    this.names = new NameTree(pages);
+    this.heads = new TextTree(pages);
+    this.termLists = new TextTree(pages);
+    this.postings = new PostingTree(pages, onPosting);
+    this.lengths = new LengthTree(pages);
+    this.all = [this.names, this.heads, this.termLists, this.postings, this.lengths].map(({ items }) => items);
+  }
+}
+
 function writePosting(page: ItemPage, at: number, document: number, frequency: number): void {
   page.view.setUint16(at, document & BUCKET_MASK);
   page.bytes[at + FREQUENCY_OFFSET] = frequency;

@@ -5,11 +5,11 @@
  *
  * So no handler knows of indexes. A replica only applies the records, and caches nothing of them.
  *
- * The catalog is JSON in the parts of the system key `indexes`. It is read at its first use, and only from a log of SEARCH_FORMAT.
+ * The catalog is read at its first use, and only from a log of SEARCH_FORMAT.
  */
 import { assert } from "../../base/assert.ts";
 import { latin1Of } from "../../base/bytes/bytes.ts";
-import { SEARCH_FORMAT } from "../../base/record/formats.ts";
+import { CATALOG_CHANGES_FORMAT, SEARCH_FORMAT } from "../../base/record/formats.ts";
 import type { Records } from "../../store/records/records.ts";
 import type { OpenIndexes, Store } from "../../store/store.ts";
 import type { StoreParts } from "../../store/store-parts.ts";
@@ -17,8 +17,6 @@ import type { IndexHook } from "../../store/units/index-hook.ts";
 import { StoreCacheHost } from "../shared/cache-host.ts";
 
 import {
-  coversKey,
-  definitionsOf,
   formatOfEntries,
   type IndexCatalog,
   type IndexDefinition,
@@ -28,16 +26,9 @@ import {
 } from "./catalog.ts";
 import { DocumentReader } from "./document-reader.ts";
 import { IndexSweeps } from "./index-sweeps.ts";
-import { PartFile } from "./part-file.ts";
+import { NO_CATALOG, readCatalog, type StoredCatalog, writeCatalog } from "./catalog-file.ts";
+import { IndexTable } from "./index-table.ts";
 import { type IndexParts, SearchIndex } from "./search-index.ts";
-
-const CATALOG_KEY = "indexes";
-const CATALOG_PART_BYTES = 16_384;
-
-interface Loaded {
-  readonly catalog: IndexCatalog;
-  readonly indexes: readonly SearchIndex[];
-}
 
 /** Unless it says otherwise, a method works within the open unit, and no key is selected afterwards. */
 class Indexes implements IndexHook {
@@ -50,7 +41,7 @@ class Indexes implements IndexHook {
   readonly #indexParts: IndexParts;
   readonly #sweeps: IndexSweeps;
   readonly #onWatching: () => void;
-  #cached: Loaded | undefined = undefined;
+  #cached: IndexTable | undefined = undefined;
   readonly #notedKeys = new Set<string>();
   #notedSlots: { readonly start: number; readonly end: number }[] = [];
 
@@ -67,95 +58,88 @@ class Indexes implements IndexHook {
       reader: new DocumentReader(records, store),
       moves: parts.slotMoves,
       limits: store,
+opened: new Set(),
     };
   }
 
   reset(): void {
     this.cacheHost.memory.clear();
     this.#clearNotes();
-    this.#install(
-      this.#parts.log.format >= SEARCH_FORMAT ? undefined : { catalog: [], indexes: [] },
-    );
+if (this.#parts.log.format >= SEARCH_FORMAT) this.#install(undefined);
+else this.#load(NO_CATALOG);
   }
 
-  /** A restore leaves the sweeps to the server. */
   maintain(): void {
+    this.cacheHost.memory.tick(this.#parts.options.clock.monotonicMs());
+    if (this.isWatching) this.#sweep();
+  }
+
+  /** Sweeps one index, or all that are due. A restore leaves that to the server. */
+  #sweep(index?: SearchIndex): void {
     const { options } = this.#parts;
-    this.cacheHost.memory.tick(options.clock.monotonicMs());
-    if (this.isWatching && options.isRestoring !== true)
-      this.#sweeps.run().catch((error) => options.onFatal(error));
+    if (options.isRestoring !== true) this.#sweeps.run(index).catch((error) => options.onFatal(error));
   }
 
   /** The same array as long as nothing changes. */
   get catalog(): IndexCatalog {
-    return this.#loaded.catalog;
+    return this.table.stored.catalog;
   }
 
   /** An index is another object after FT.ALTER. */
   get all(): readonly SearchIndex[] {
-    return this.#loaded.indexes;
+    return this.table.all;
   }
 
   named(name: string): SearchIndex | undefined {
-    return this.all.find(({ definition }) => definition.name === name);
+    return this.table.byName.get(name);
   }
 
-  get #loaded(): Loaded {
-    if (this.#cached === undefined) this.asStored(() => this.#load());
+  get table(): IndexTable {
+    if (this.#cached === undefined) this.asStored(() => this.#load(readCatalog(this.#records)));
     return this.#cached!;
   }
 
-  #load(): void {
-    const file = new PartFile(this.#records, CATALOG_KEY);
-    let text = "";
-    for (let number = 0, part = file.read(0); part !== undefined; part = file.read(++number))
-      text += latin1Of(part, 0, part.length);
-    const catalog: IndexCatalog = text === "" ? [] : JSON.parse(text);
-    const indexes = definitionsOf(catalog).map((each) => new SearchIndex(each, this.#indexParts));
-    this.#install({ catalog, indexes });
+  #load(stored: StoredCatalog): void {
+    this.#install(new IndexTable(stored, (definition) => new SearchIndex(definition, this.#indexParts)));
   }
 
-  #install(loaded: Loaded | undefined): void {
-    const gone = this.#cached?.indexes.filter((index) => !loaded?.indexes.includes(index)) ?? [];
+  #install(loaded: IndexTable | undefined): void {
+    const gone = this.#cached?.all.filter((index) => !loaded?.has(index)) ?? [];
     if (gone.length > 0) this.cacheHost.dropSteps();
     for (const index of gone) {
-      index.forget();
+      index.close();
       for (const field of index.vectors.values()) field.releaseCaches();
     }
     this.#cached = loaded;
-    this.isWatching = loaded === undefined || loaded.indexes.length > 0;
+    this.isWatching = loaded === undefined || loaded.all.length > 0;
     if (this.isWatching) this.#onWatching();
   }
 
   /** Takes the entries that are newer than the known ones. Creates, extends and drops indexes accordingly. */
   merge(entries: IndexCatalog): void {
-    const before = this.#loaded;
-    const catalog = newestEntries([...before.catalog, ...entries]);
-    if (Bun.deepEquals(catalog, before.catalog)) return;
-    const definitions = definitionsOf(catalog);
+    const before = this.table;
+    const known = before.stored.catalog;
+    const others = entries.filter((entry) => !Bun.deepEquals(entry, before.entries.get(entry.name)));
+    const catalog = newestEntries([...others, ...known]);
+    if (catalog.length === known.length && catalog.every((entry, at) => entry === known[at])) return;
+    const definitions = new Map(catalog.map(({ name, definition }) => [name, definition]));
+    const mayAppend = this.#parts.log.refusalOfFormat(CATALOG_CHANGES_FORMAT) === undefined;
     this.#records.raiseFormat(formatOfEntries(entries));
     this.asStored(() => {
       this.#records.isFreeing = entries.every(isDeletion);
-      this.#writeCatalog(catalog);
-      for (const index of before.indexes)
-        if (!definitions.some((each) => isExtension(index.definition, each))) index.drop();
+      const stored = writeCatalog(this.#records, before.stored, catalog, mayAppend);
+      for (const index of before.all)
+        if (!isExtension(index.definition, definitions.get(index.definition.name))) index.drop();
       this.#records.isFreeing = false;
-      this.#install({ catalog, indexes: definitions.map((each) => this.#indexFor(each)) });
+      this.#install(new IndexTable(stored, (definition) => this.#indexFor(definition)));
       this.#records.addUndo(() => this.#install(before));
     });
     this.maintain();
   }
 
-  #writeCatalog(catalog: IndexCatalog): void {
-    const text = Buffer.from(JSON.stringify(catalog), "latin1");
-    const file = new PartFile(this.#records, CATALOG_KEY);
-    file.create();
-    for (let at = 0; at < text.length; at += CATALOG_PART_BYTES)
-      file.write(at / CATALOG_PART_BYTES, text.subarray(at, at + CATALOG_PART_BYTES));
-  }
-
   #indexFor(definition: IndexDefinition): SearchIndex {
-    const earlier = this.all.find((each) => isExtension(each.definition, definition));
+    const named = this.named(definition.name);
+const earlier = named && isExtension(named.definition, definition) ? named : undefined;
     if (earlier?.definition.fields.length === definition.fields.length) return earlier;
     const index = new SearchIndex(definition, this.#indexParts);
     if (earlier === undefined) index.create();
@@ -171,7 +155,7 @@ class Indexes implements IndexHook {
 
   noteWrite(bytes: Uint8Array, start: number, end: number): void {
     const key = latin1Of(bytes, start, end);
-    if (this.#cached?.indexes.some(({ definition }) => coversKey(definition, key)) === false)
+    if (this.#cached?.covering(key).length === 0)
       return;
     this.#beginNotes();
     this.#notedKeys.add(key);
@@ -197,19 +181,13 @@ class Indexes implements IndexHook {
   settle(): void {
     // The notes may be those of a held unit that has paused.
     if (!this.#records.hasWrites) return;
-    let needsSweep = false;
     this.asStored(() => {
-      for (const index of this.all) {
-        for (const { start, end } of this.#notedSlots) index.markEmptied(start, end);
-        for (const key of this.#notedKeys) {
-          if (!coversKey(index.definition, key)) continue;
-          index.settle(key, "none");
-          needsSweep ||= index.vectors.size > 0;
-        }
-      }
+      for (const { start, end } of this.#notedSlots) for (const index of this.all) index.markEmptied(start, end);
+      for (const key of this.#notedKeys)
+        for (const index of this.table.covering(key)){ index.settle(key, "none");
+ if (index.vectors.size > 0) this.#sweep(index); }
     });
     this.#clearNotes();
-    if (needsSweep) this.maintain();
   }
 
   /** The highest stamp of the catalog. */

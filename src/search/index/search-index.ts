@@ -47,11 +47,9 @@ import type { DocumentReader } from "./document-reader.ts";
 import {
   DOCUMENTS_MAX,
   FAILURE_PIECE,
-  LengthTree,
-  NameTree,
+IndexTrees, type LengthTree, type NameTree,
   nameInSlot,
-  PostingTree,
-  TextTree,
+type PostingTree,
 } from "./index-trees.ts";
 import { PartFile, removeSystemKey, selectSystemKey } from "./part-file.ts";
 import {
@@ -75,6 +73,8 @@ export const SWEEP_SHARE = 1 / 16;
 const UNIT_BYTES_PER_TERM = 1024;
 /** A unit that has written this share of its limit leaves documents beyond SURE_TERMS_MAX to the sweep: its other writes need the room. */
 const LONG_DOCUMENTS_SHARE = 1 / 8;
+/** The copies of one index take up to 700 KiB. */
+const OPENED_MAX = 64;
 const FAILURE_TEXT_BYTES_MAX = 1024;
 const BEYOND_UNIT = new CommandError(
   "The document has too many different terms for one write: split it, or raise maxmemory",
@@ -90,6 +90,8 @@ export type ReadArrivals = "none" | "packed" | "all";
 export interface IndexParts {
   readonly cacheHost: CacheHost;
   readonly records: Records;
+  /** The indexes that have copies of pages, the oldest first. */
+  readonly opened: Set<SearchIndex>;
   readonly reader: DocumentReader;
   readonly moves: SlotMoves;
   readonly limits: { readonly unitBytesMax: number };
@@ -125,28 +127,24 @@ export class SearchIndex {
   readonly reader: DocumentReader;
   readonly cacheHost: CacheHost;
   readonly root = new IndexRoot();
-  readonly names: NameTree;
-  readonly postings: PostingTree;
-  readonly lengths: LengthTree;
   /** By field. */
   readonly vectors = new Map<number, VectorField>();
   /** Each query that is under way collects the documents that change. */
   readonly followers = new Set<{ add(document: number): void }>();
+  /** The sweeps have no work here before this time. */
+  sweepDueMs = 0;
   watcher: IndexWatcher | undefined = undefined;
   readonly #records: Records;
   readonly #moves: SlotMoves;
   readonly #limits: IndexParts["limits"];
   readonly #key: Buffer;
-  readonly #pages: StreamPages;
-  readonly #heads: TextTree;
-  readonly #termLists: TextTree;
-  /** In the order of the root's tops. */
-  readonly #trees: readonly { top: number }[];
+  readonly #opened: Set<SearchIndex>;
+  #openTrees: IndexTrees | undefined = undefined;
   #isLoaded = false;
 
   constructor(
     definition: IndexDefinition,
-    { records, reader, moves, limits, cacheHost }: IndexParts,
+    { records, reader, moves, limits, cacheHost, opened }: IndexParts,
   ) {
     this.definition = definition;
     this.reader = reader;
@@ -155,23 +153,36 @@ export class SearchIndex {
     this.#moves = moves;
     this.#limits = limits;
     this.#key = Buffer.from(`index:${definition.name}`, "latin1");
-    this.#pages = new StreamPages(records, this.root);
-    this.names = new NameTree(this.#pages);
-    this.#heads = new TextTree(this.#pages);
-    this.#termLists = new TextTree(this.#pages);
-    this.postings = new PostingTree(this.#pages, (term, document) =>
-      this.watcher?.notePosting(term, document),
-    );
-    this.lengths = new LengthTree(this.#pages);
-    this.#trees = [this.names, this.#heads, this.#termLists, this.postings, this.lengths].map(
-      ({ items }) => items,
-    );
+this.#opened = opened;
     for (const field of definition.fields)
       if (field.type === "VECTOR")
         this.vectors.set(
           field.number,
           new VectorField(field.vector, this.#fileOf(field.number), cacheHost),
         );
+  }
+
+  get #trees(): IndexTrees {
+    return this.#openTrees ?? this.#makeTrees();
+  }
+
+  #makeTrees(): IndexTrees {
+    const [oldest] = this.#opened;
+    if (this.#opened.add(this).size > OPENED_MAX) oldest!.close();
+    this.#openTrees = new IndexTrees(new StreamPages(this.#records, this.root), (term, document) => this.watcher?.notePosting(term, document));
+    return this.#openTrees;
+  }
+
+  get names(): NameTree {
+    return this.#trees.names;
+  }
+
+  get postings(): PostingTree {
+    return this.#trees.postings;
+  }
+
+  get lengths(): LengthTree {
+    return this.#trees.lengths;
   }
 
   #fileOf(field: number): PartFile {
@@ -201,11 +212,18 @@ export class SearchIndex {
     for (const field of this.vectors.keys()) this.#fileOf(field).drop();
   }
 
-  /** Discards all that is cached. */
+  /** Discards the copies of root and pages. */
   readonly forget = (): void => {
     this.#isLoaded = false;
-    this.#pages.forget();
+    this.#openTrees?.pages.forget();
   };
+
+  /** As forget(), and frees their memory. */
+  close(): void {
+    this.forget();
+    this.#openTrees = undefined;
+    this.#opened.delete(this);
+  }
 
   open(): this {
     selectSystemKey(this.#records, this.#key);
@@ -213,7 +231,7 @@ export class SearchIndex {
     const found = new RecordView();
     if (!this.#records.find(found) || contentOf(found) !== PageContent.INDEX) throw DAMAGED;
     this.root.load(found.bytes, found.valueStart, found.valueEnd);
-    for (const [at, tree] of this.#trees.entries()) tree.top = this.root.tops[at]!;
+    for (const [at, tree] of this.#trees.all.entries()) tree.top = this.root.tops[at]!;
     this.#isLoaded = true;
     return this;
   }
@@ -222,6 +240,7 @@ export class SearchIndex {
   change(action: () => void): void {
     this.#records.beginWrites();
     this.#records.addUndo(this.forget);
+this.sweepDueMs = 0;
     this.open();
     action();
     this.open().#save();
@@ -230,9 +249,9 @@ export class SearchIndex {
   #save(): void {
     const { root } = this;
     const records = this.#records;
-    if (this.#pages.hasDropped) this.#pages.collect(Number.POSITIVE_INFINITY);
-    this.#pages.flush();
-    for (let at = 0; at < root.tops.length; at++) root.tops[at] = this.#trees[at]!.top;
+    if (this.#trees.pages.hasDropped) this.#trees.pages.collect(Number.POSITIVE_INFINITY);
+    this.#trees.pages.flush();
+    for (let at = 0; at < root.tops.length; at++) root.tops[at] = this.#trees.all[at]!.top;
     const end = root.encode();
     const position = records.findPosition();
     if (records.changePage(position, RecordType.PAGED, root.bytes, 0, end, 0, false)) return;
@@ -243,13 +262,13 @@ export class SearchIndex {
 
   /** Returns undefined if the number is free. */
   headOf(document: number): DocumentHead | undefined {
-    const encoded = this.#heads.get(document);
+    const encoded = this.#trees.heads.get(document);
     return encoded === "" ? undefined : decodeHead(encoded);
   }
 
   /** Returns the terms of one field, or of all. */
   termsOf(document: number, field?: number): TermList {
-    const encoded = this.#termLists.get(document);
+    const encoded = this.#trees.termLists.get(document);
     return decodeTerms(
       field === undefined ? encoded : splitTerms(encoded, (each) => each === field).chosen,
     );
@@ -278,6 +297,11 @@ export class SearchIndex {
 
   isDead(document: number): boolean {
     return this.root.deadCount > 0 && this.postings.get(DEAD, document) > 0;
+  }
+
+  /** Also counts those of slots that are on their way here. */
+  get hasUnread(): boolean {
+    return this.postings.first(numberRange(TermKind.UNREAD, 0, 0, Infinity)) !== undefined;
   }
 
   /** Returns a document that has not been read, and whose slot is open. */
@@ -314,12 +338,12 @@ export class SearchIndex {
     this.#leaveOut(key);
     this.change(() => {
       this.root.failures++;
-      this.#heads.put(0, JSON.stringify(failure), this.#heads.get(0, FAILURE_PIECE), FAILURE_PIECE);
+      this.#trees.heads.put(0, JSON.stringify(failure), this.#trees.heads.get(0, FAILURE_PIECE), FAILURE_PIECE);
     });
   }
 
   lastFailure(): IndexFailure | undefined {
-    const text = this.#heads.get(0, FAILURE_PIECE);
+    const text = this.#trees.heads.get(0, FAILURE_PIECE);
     return text === "" ? undefined : JSON.parse(text);
   }
 
@@ -374,7 +398,7 @@ export class SearchIndex {
   #putLight(document: number, head: DocumentHead, texts: readonly string[][]): boolean {
     const { definition } = this;
     const entry = ifFitting(() => new DocumentEntry(definition, texts, head));
-    const encoded = this.#termLists.get(document);
+    const encoded = this.#trees.termLists.get(document);
     const {
       chosen: heavy,
       others: light,
@@ -385,7 +409,7 @@ export class SearchIndex {
     this.change(() => {
       this.#putHead(document, { ...head, sortValues: entry.sortValues });
       this.#putPostings(document, decodeTerms(light), entry.terms);
-      this.#termLists.put(document, heavy + encodeTerms(entry.terms), encoded);
+      this.#trees.termLists.put(document, heavy + encodeTerms(entry.terms), encoded);
     });
     return true;
   }
@@ -404,14 +428,14 @@ export class SearchIndex {
   #putHead(known: number | undefined, head: DocumentHead): number {
     const { root, postings } = this;
     const document = known ?? this.#takeNumber();
-    const before = known === undefined ? "" : this.#heads.get(document);
+    const before = known === undefined ? "" : this.#trees.heads.get(document);
     if (known === undefined) this.names.add(nameInSlot(head.slot, head.key), document);
     else if (this.isDead(document)) {
       postings.remove(DEAD, document);
       root.deadCount--;
     } else this.#count(document, decodeHead(before), -1);
     this.#count(document, head, 1);
-    this.#heads.put(document, encodeHead(head), before);
+    this.#trees.heads.put(document, encodeHead(head), before);
     return document;
   }
 
@@ -442,9 +466,9 @@ export class SearchIndex {
   }
 
   #putTerms(document: number, terms: TermList): void {
-    const encoded = this.#termLists.get(document);
+    const encoded = this.#trees.termLists.get(document);
     this.#putPostings(document, decodeTerms(encoded), terms);
-    this.#termLists.put(document, encodeTerms(terms), encoded);
+    this.#trees.termLists.put(document, encodeTerms(terms), encoded);
   }
 
   /** Selects other keys. */
@@ -477,18 +501,18 @@ export class SearchIndex {
   release(termsMax = FEW_TERMS_MAX): void {
     this.change(() => {
       const document = this.postings.first(exactRange(DEAD))!;
-      const list = this.#termLists.get(document);
+      const list = this.#trees.termLists.get(document);
       const keptBytes = startOfLastTerms(list, termsMax);
       if (keptBytes > 0) {
         for (const term of decodeTerms(list.slice(keptBytes)).keys())
           this.postings.remove(term, document);
-        this.#termLists.put(document, list.slice(0, keptBytes), list);
+        this.#trees.termLists.put(document, list.slice(0, keptBytes), list);
         return;
       }
-      const encoded = this.#heads.get(document);
+      const encoded = this.#trees.heads.get(document);
       const { slot, key } = decodeHead(encoded);
       this.names.remove(nameInSlot(slot, key));
-      this.#heads.put(document, "", encoded);
+      this.#trees.heads.put(document, "", encoded);
       this.postings.remove(DEAD, document);
       this.postings.put(FREE, document);
       this.root.deadCount--;
