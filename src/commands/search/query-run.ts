@@ -12,6 +12,8 @@ import type { JobStep, Steps } from "../../store/jobs/job.ts";
 
 /** A turn also ends after so many steps, whatever the clock says. */
 const TURN_STEPS = 1024;
+/** A second turn would cost a short query more than its work, so its steps may overrun the quota. */
+const SHORT_STEPS_MAX = 24;
 const WAIT_MS = 10;
 const WORK_KIND = "query";
 export const TIMED_OUT = new CommandError("Timeout limit was reached");
@@ -49,6 +51,7 @@ class QueryRun<T> {
   readonly #steps: Steps<T>;
   readonly #endMs: number;
   readonly #work: QueryWork<T>;
+  #stepCount = 0;
   hasBegun = false;
   #due: IteratorResult<JobStep, T> = { value: undefined };
 
@@ -75,11 +78,16 @@ class QueryRun<T> {
     this.hasBegun ||= this.#work.isReady?.() ?? true;
     if (!this.hasBegun) return false;
     for (let count = 0; this.#due.done !== true; count++) {
-      if (count === TURN_STEPS || (count > 0 && clock.scheduler.shouldYield())) return false;
+      if (count === TURN_STEPS || (count > 0 && this.#isLate())) return false;
       if (this.memory.isShort || !attempt(this.#due.value)) return false;
       this.#due = this.#steps.next();
     }
     return true;
+  }
+
+  #isLate(): boolean {
+    const { scheduler } = this.#context.server.clock;
+    return ++this.#stepCount <= SHORT_STEPS_MAX ? scheduler.mustYield() : scheduler.shouldYield();
   }
 
   close(): void {

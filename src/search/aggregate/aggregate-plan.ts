@@ -1,5 +1,6 @@
 /** A request of FT.AGGREGATE. A field of the schema is loaded as soon as a stage before the first GROUPBY names it. */
 
+import { BatchGroups, type OpenGroups } from "./batch-groups.ts";
 import { lowerCase } from "../../base/bytes/byte-text.ts";
 import { CommandError } from "../../base/reply-errors.ts";
 import type { Steps } from "../../store/jobs/job.ts";
@@ -24,8 +25,8 @@ import type { ParsedQuery } from "../query/conditions.ts";
 import type { QueryMemory } from "../query/query-memory.ts";
 import { parseQuery } from "../query/query-parser.ts";
 import { unsupported } from "../query/query-text.ts";
-import type { LoadedField, RowField } from "../query/row-fields.ts";
-import type { FoundRow, RowSelection } from "../query/selection.ts";
+import { type CachedValue, cachedField, type LoadedField, type RowField } from "../query/row-fields.ts";
+import type { FoundRow, RowSelection, TakeBatch } from "../query/selection.ts";
 import { folded } from "../text/words.ts";
 import {
   type CursorResult,
@@ -66,6 +67,7 @@ function hasFoldedCopy({ type, flags }: IndexField): boolean {
 export class AggregatePlan implements QueryPlan<WriteReply | CursorResult> {
   readonly selection: RowSelection;
   readonly timeoutMs: number;
+  readonly #isJson: boolean;
   readonly #options = new QueryOptions();
   readonly #stages: Stage[] = [];
   readonly #loads: LoadedField[] = [];
@@ -87,6 +89,7 @@ export class AggregatePlan implements QueryPlan<WriteReply | CursorResult> {
 
   /** Takes the arguments after the name of the index. */
   constructor(words: SearchArguments, definition: IndexDefinition) {
+    this.#isJson = definition.isJson;
     const source = words.text();
     while (words.hasMore) {
       this.#takeOption(words);
@@ -231,11 +234,29 @@ export class AggregatePlan implements QueryPlan<WriteReply | CursorResult> {
       if (cursor === undefined) rows.push({ values });
     };
     const stages = startStages(this.#stages, keep, memory);
-    const total = yield* source((row) => stages[0]!.take(this.#valuesOf(row)));
+    const total = yield* source((row) => stages[0]!.take(this.#valuesOf(row)), this.#batchesFor(stages[0]!.groups));
     for (const { end } of stages) if (end !== undefined) yield* end();
     if (cursor !== undefined)
       return { ...cursor, total: this.#isGrouped ? cursor.rows.addedCount : total };
     return (reply) => replyRows(reply, this.#isGrouped ? rows.length : total, rows);
+  }
+
+  /** Returns undefined unless each property of a row is one loaded value. */
+  #batchesFor(groups: OpenGroups | undefined): TakeBatch | undefined {
+    const { loads, loadsArrays, query } = this.selection;
+    const names = new Set(loads.map(({ name }) => name));
+    if (groups === undefined || this.#hasScores || query.clauses.length > 0) return undefined;
+    if (names.size < this.#loads.length || names.size > STAGES_MAX || loads.some(({ identifier }) => identifier === KEY)) return undefined;
+    const properties = [...names].map((name) => ({
+      name,
+      keepsNumbers: this.#numeric.has(name) && !loadsArrays,
+      valueOf: (cached: CachedValue) => {
+        const field = cachedField(name, cached, this.#isJson, loadsArrays);
+        return field && this.#valueOf(field);
+      },
+    }));
+    const batches = new BatchGroups(properties, groups);
+    return (batch) => batches.take(batch);
   }
 
   #valuesOf(row: FoundRow): ValueRow {

@@ -20,9 +20,11 @@ const ASCENDING: RowOrder<number> = {
   bytesOf: () => 2 * Float64Array.BYTES_PER_ELEMENT,
 };
 
+export type ReducedRow = Pick<ValueRow, "get">;
+
 /** Reduces the rows of one group. */
 export interface Accumulator {
-  add(row: ValueRow): void;
+  add(row: ReducedRow): void;
   /** Runs after the last row. */
   end?(): Steps;
   /** Called once. */

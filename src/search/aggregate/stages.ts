@@ -1,4 +1,5 @@
 /** The stages of FT.AGGREGATE. Rows pass through them one by one, so only groups, sorted rows and the result take memory. */
+import type { OpenGroups } from "./batch-groups.ts";
 import { CommandError } from "../../base/reply-errors.ts";
 import type { Steps } from "../../store/jobs/job.ts";
 import {
@@ -19,6 +20,7 @@ import type { Accumulator, Reducer } from "./reducers.ts";
 const SORTED_ROWS = 10;
 /** A row joins all its groups in one step. */
 const GROUPS_OF_ROW_MAX = 4096;
+const BATCH_REDUCTIONS_MAX = 16;
 const COPIED_BYTES_MAX = 16 << 20;
 const TOO_MANY_GROUPS = new CommandError(
   `ERR a row belongs to at most ${GROUPS_OF_ROW_MAX} groups, with ${COPIED_BYTES_MAX} bytes of values: group by fewer or shorter lists`,
@@ -28,6 +30,8 @@ type TakeRow = (row: ValueRow) => void;
 
 interface RunningStage {
   readonly take: TakeRow;
+  /** Set by a GROUPBY that can take many rows in one step. */
+  readonly groups?: OpenGroups | undefined;
   /** Passes on the rows that the stage has held back. */
   end?(): Steps;
 }
@@ -142,6 +146,7 @@ export function groupStage(properties: readonly string[], reductions: readonly R
       return group.accumulators;
     };
     return {
+      groups: reductions.length <= BATCH_REDUCTIONS_MAX ? { properties, accumulatorsOf } : undefined,
       take(row) {
         for (const values of groupsOf(properties.map((property) => row.get(property))))
           for (const accumulator of accumulatorsOf(values)) accumulator.add(row);

@@ -188,6 +188,16 @@ export class TextColumn extends Column<string, Texts> {
     return latin1Of(texts.bytes, start, start + (code & TEXT_BYTES_MAX));
   }
 
+  /** As NumberColumn.copy(). */
+  copy(documents: Int32Array, from: number, to: number, into: string[]): number {
+    for (let at = from; at < to; at++) {
+      const text = this.get(documents[at]!);
+      if (text === undefined) return at;
+      into[at] = text;
+    }
+    return to;
+  }
+
   /** Compares a document's text with another one, and makes no string of it. Returns undefined if it is not known. */
   compare(document: number, other: string): number | undefined {
     const texts = this.valuesAround(document);

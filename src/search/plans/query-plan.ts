@@ -11,7 +11,7 @@ import { ANY_ORDER, slopOf } from "../query/nearness.ts";
 import type { QueryMemory } from "../query/query-memory.ts";
 import type { QuerySettings } from "../query/query-parser.ts";
 import type { EncodedHash, LoadedField } from "../query/row-fields.ts";
-import type { FoundRow, RowSelection } from "../query/selection.ts";
+import type { FoundRow, RowSelection, TakeBatch } from "../query/selection.ts";
 import type { Language } from "../text/stems.ts";
 import { numberText, type RowValue, ShownValue, type ValueRow } from "./row-values.ts";
 import type { SearchArguments } from "./search-arguments.ts";
@@ -29,8 +29,8 @@ const SCORERS = [
 ];
 export const LOADED_WORDS_MAX = 1024;
 
-/** Passes the selected rows to `take`. Returns the number of all matches. */
-export type MatchSource = (take: (row: FoundRow) => void) => Steps<number>;
+/** Passes the selected rows on, as selectRows() does. Returns the number of all matches. */
+export type MatchSource = (take: (row: FoundRow) => void, takeBatch?: TakeBatch) => Steps<number>;
 export type WriteReply = (reply: ReplyWriter) => void;
 
 export interface QueryPlan<Answer = WriteReply> {

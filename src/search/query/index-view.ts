@@ -111,8 +111,8 @@ export class IndexView {
   }
 
   /** Reads members from `place` on into the batch. Returns how many come before the first changed one. */
-  readUnchanged(set: DocumentSet, place: number): number {
-    if (!this.hasChanges) return set.read(place, BATCH.documents);
+  readUnchanged(set: DocumentSet, place: number, most?: number): number {
+    if (!this.hasChanges) return set.read(place, BATCH.documents, most);
     const count = set.read(place, BATCH.documents, STEP_ITEMS);
     let at = 0;
     while (at < count && !this.changed.has(BATCH.documents[at]!)) at++;

@@ -34,6 +34,7 @@ export interface EncodedHash {
 
 /** A query with fewer rows uses no columns. */
 const COLUMN_ROWS_MIN = 64;
+export const BATCH_ROWS = 1024;
 const COLUMN_TEXT_BYTES_MAX = 64;
 /** Stands in a column for a missing value. A document with this very text is read each time. */
 const ABSENT = "\0";
@@ -55,6 +56,44 @@ function jsonField(name: string, matches: readonly string[], isArray: boolean): 
   if (typeof value === "string") return [name, value];
   return [name, first === "true" || first === "false" ? `${value}` : first, value];
 }
+
+/** The text of a value in a column. A number stands for its shortest text. */
+export type CachedValue = string | number;
+
+export function cachedField(name: string, value: CachedValue, isJson: boolean, loadsArrays: boolean): RowField | undefined {
+  if (value === ABSENT) return undefined;
+  return isJson ? jsonField(name, [`${value}`], loadsArrays) : [name, `${value}`];
+}
+
+/** The loaded values of some rows, with a column for each load. It is valid within one step. */
+export class ValueBatch {
+  count = 0;
+  /** NaN where the value is a text. */
+  readonly #numbers: Float64Array[] = [];
+  readonly #texts: string[][] = [];
+
+  valueAt(column: number, row: number): CachedValue {
+    const number = this.#numbers[column]![row]!;
+    return Number.isNaN(number) ? this.#texts[column]![row]! : number;
+  }
+
+  fill(columns: readonly ValueColumns[], documents: Int32Array, count: number): void {
+    this.count = count;
+    for (const [column, known] of columns.entries()) {
+      this.#numbers[column] ??= new Float64Array(BATCH_ROWS);
+      this.#texts[column] ??= Array(BATCH_ROWS).fill("");
+      let at = 0;
+      for (let from = -1; from < at; ) {
+        from = known.numbers.copy(documents, at, this.count, this.#numbers[column]);
+        at = known.texts.copy(documents, from, this.count, this.#texts[column]);
+        this.#numbers[column].fill(Number.NaN, from, at);
+      }
+      this.count = at;
+    }
+  }
+}
+
+const BATCH_VALUES = new ValueBatch();
 
 /** All methods are for use within a step. */
 export class FieldReader {
@@ -87,15 +126,17 @@ export class FieldReader {
     for (let at = 0; at < columns.length; at++) {
       const value = columns[at]!.numbers.get(document) ?? columns[at]!.texts.get(document);
       if (value === undefined) return undefined;
-      if (value !== ABSENT) fields.push(this.#fieldOf(loads[at]!.name, value));
+      const field = cachedField(loads[at]!.name, value, this.#isJson, this.#wanted.loadsArrays);
+ if (field !== undefined) fields.push(field);
     }
     return fields;
   }
 
-  #fieldOf(name: string, value: string | number): RowField {
-    return this.#isJson
-      ? jsonField(name, [`${value}`], this.#wanted.loadsArrays)
-      : [name, `${value}`];
+  /** Returns the values of the first `count` documents, or of as many as are cached in a row. REQUIRES: they are intact. */
+  cachedBatch(documents: Int32Array, count: number): ValueBatch | undefined {
+    if (this.#columns === undefined) return undefined;
+    BATCH_VALUES.fill(this.#columns, documents, count);
+    return BATCH_VALUES;
   }
 
   /** Returns undefined if the row needs read() instead. REQUIRES: the index's reader has the document open, as for read(). */

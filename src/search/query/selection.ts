@@ -23,7 +23,7 @@ import {
   type SortOrder,
   scoreOf,
 } from "./ranker.ts";
-import { type EncodedHash, FieldReader, type RowField, type RowLoads } from "./row-fields.ts";
+import { BATCH_ROWS, type ValueBatch, type EncodedHash, FieldReader, type RowField, type RowLoads } from "./row-fields.ts";
 import { scoredWords, scoresOf } from "./scores.ts";
 
 /** A step ends after so many rows, or so many bytes. A changed document may need a long test, and so ends it, too. */
@@ -84,12 +84,17 @@ export function* bestOf<Row extends FoundRow>(
   return yield* best.sorted();
 }
 
-/** Passes the selected rows to `take`, in order. Returns the number of all matches. */
+export type TakeBatch = (batch: ValueBatch) => void;
+
+/**
+ * Passes the selected rows to `take`, in order. Returns the number of all matches. If the selection has neither an order nor a count,
+ * `takeBatch` gets the rows whose values are cached.
+ */
 export function* selectRows(
   parts: ViewParts,
   selection: RowSelection,
   take: (row: FoundRow) => void,
-): Steps<number> {
+ takeBatch?: TakeBatch): Steps<number> {
   const { memory } = parts;
   const { usedBytes } = memory;
   for (let spares = 0; ; spares = Math.max(SPARES_MIN, spares * SPARES_FACTOR)) {
@@ -99,9 +104,7 @@ export function* selectRows(
         view = new IndexView(parts);
       };
       const matcher = new Matcher(view!, selection.query, spares);
-      const total = yield* new Selector(view!, matcher, yield* matcher.findAll(), selection).run(
-        take,
-      );
+      const total = yield* new Selector(view!, matcher, yield* matcher.findAll(), selection).run(take, takeBatch);
       if (total !== undefined) return total;
     } finally {
       view?.close();
@@ -129,12 +132,12 @@ class Selector implements RankerParts {
   }
 
   /** Returns undefined, and passes no row, if it needs more spares. */
-  *run(take: (row: FoundRow) => void): Steps<number | undefined> {
+  *run(take: (row: FoundRow) => void, takeBatch?: TakeBatch): Steps<number | undefined> {
     const { query, order, offset, count, needsScores } = this.#selection;
     if (count === 0 || offset >= this.#total) return this.#total;
     const words = needsScores || order?.by === "score" ? scoredWords(query.condition) : NONE;
     if (words.length > 0) this.scores = yield* scoresOf(this.view, words, this.matches);
-    if (order === undefined) return yield* this.#passUnranked(take);
+    if (order === undefined) return yield* this.#passUnranked(take, count === Infinity ? takeBatch : undefined);
 
     const rows = yield* this.#sortedRows(order);
     if (rows === undefined) return undefined;
@@ -160,7 +163,7 @@ class Selector implements RankerParts {
     return Math.max(1 / STEP_ROWS, bytesOfRow(row) / STEP_BYTES);
   }
 
-  *#passUnranked(take: (row: FoundRow) => void): Steps<number> {
+  *#passUnranked(take: (row: FoundRow) => void, takeBatch: TakeBatch | undefined): Steps<number> {
     const { documents } = BATCH;
     let { offset: place, count: left } = this.#selection;
     const passSome = (): void => {
@@ -177,7 +180,16 @@ class Selector implements RankerParts {
         share += this.#shareOf(document, row);
       }
     };
-    while (left > 0 && place < this.matches.count) yield passSome;
+    const passBatch = (): void => {
+      const count = this.view.readUnchanged(this.matches, place, BATCH_ROWS);
+      const batch = this.view.isIntact(documents[0]!) ? this.#fields.cachedBatch(documents, count) : undefined;
+      if (batch === undefined || batch.count === 0) passSome();
+      else {
+        takeBatch!(batch);
+        place += batch.count;
+      }
+    };
+    while (left > 0 && place < this.matches.count) yield takeBatch === undefined ? passSome : passBatch;
     return this.#total;
   }
 
