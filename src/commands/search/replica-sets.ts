@@ -10,10 +10,7 @@ import { CommandError, Refusal } from "../../base/reply-errors.ts";
 import { shardedCluster } from "../../execution/cluster-context.ts";
 import type { CommandContext } from "../../execution/handler.ts";
 import { READ_ONLY } from "../../execution/router.ts";
-import {
-  type IndexCatalog,
-  type IndexDefinition,
-} from "../../search/index/catalog.ts";
+import type { IndexCatalog, IndexDefinition } from "../../search/index/catalog.ts";
 import { indexesOf } from "../../search/index/indexes.ts";
 import { SUSPENDED } from "../../store/units/interrupt.ts";
 import { isNested } from "./query-run.ts";

@@ -1,6 +1,5 @@
 /** A request of FT.AGGREGATE. A field of the schema is loaded as soon as a stage before the first GROUPBY names it. */
 
-import { BatchGroups, type OpenGroups } from "./batch-groups.ts";
 import { lowerCase } from "../../base/bytes/byte-text.ts";
 import { CommandError } from "../../base/reply-errors.ts";
 import type { Steps } from "../../store/jobs/job.ts";
@@ -25,9 +24,15 @@ import type { ParsedQuery } from "../query/conditions.ts";
 import type { QueryMemory } from "../query/query-memory.ts";
 import { parseQuery } from "../query/query-parser.ts";
 import { unsupported } from "../query/query-text.ts";
-import { type CachedValue, cachedField, type LoadedField, type RowField } from "../query/row-fields.ts";
+import {
+  type CachedValue,
+  cachedField,
+  type LoadedField,
+  type RowField,
+} from "../query/row-fields.ts";
 import type { FoundRow, RowSelection, TakeBatch } from "../query/selection.ts";
 import { folded } from "../text/words.ts";
+import { BatchGroups, type OpenGroups } from "./batch-groups.ts";
 import {
   type CursorResult,
   CursorRows,
@@ -234,7 +239,10 @@ export class AggregatePlan implements QueryPlan<WriteReply | CursorResult> {
       if (cursor === undefined) rows.push({ values });
     };
     const stages = startStages(this.#stages, keep, memory);
-    const total = yield* source((row) => stages[0]!.take(this.#valuesOf(row)), this.#batchesFor(stages[0]!.groups));
+    const total = yield* source(
+      (row) => stages[0]!.take(this.#valuesOf(row)),
+      this.#batchesFor(stages[0]!.groups),
+    );
     for (const { end } of stages) if (end !== undefined) yield* end();
     if (cursor !== undefined)
       return { ...cursor, total: this.#isGrouped ? cursor.rows.addedCount : total };
@@ -246,7 +254,12 @@ export class AggregatePlan implements QueryPlan<WriteReply | CursorResult> {
     const { loads, loadsArrays, query } = this.selection;
     const names = new Set(loads.map(({ name }) => name));
     if (groups === undefined || this.#hasScores || query.clauses.length > 0) return undefined;
-    if (names.size < this.#loads.length || names.size > STAGES_MAX || loads.some(({ identifier }) => identifier === KEY)) return undefined;
+    if (
+      names.size < this.#loads.length ||
+      names.size > STAGES_MAX ||
+      loads.some(({ identifier }) => identifier === KEY)
+    )
+      return undefined;
     const properties = [...names].map((name) => ({
       name,
       keepsNumbers: this.#numeric.has(name) && !loadsArrays,

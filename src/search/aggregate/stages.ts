@@ -1,5 +1,5 @@
 /** The stages of FT.AGGREGATE. Rows pass through them one by one, so only groups, sorted rows and the result take memory. */
-import type { OpenGroups } from "./batch-groups.ts";
+
 import { CommandError } from "../../base/reply-errors.ts";
 import type { Steps } from "../../store/jobs/job.ts";
 import {
@@ -13,6 +13,7 @@ import {
 } from "../plans/row-values.ts";
 import { BestRows } from "../query/best-rows.ts";
 import { OBJECT_BYTES, type QueryMemory } from "../query/query-memory.ts";
+import type { OpenGroups } from "./batch-groups.ts";
 import type { Expression } from "./expressions.ts";
 import type { Accumulator, Reducer } from "./reducers.ts";
 
@@ -146,7 +147,8 @@ export function groupStage(properties: readonly string[], reductions: readonly R
       return group.accumulators;
     };
     return {
-      groups: reductions.length <= BATCH_REDUCTIONS_MAX ? { properties, accumulatorsOf } : undefined,
+      groups:
+        reductions.length <= BATCH_REDUCTIONS_MAX ? { properties, accumulatorsOf } : undefined,
       take(row) {
         for (const values of groupsOf(properties.map((property) => row.get(property))))
           for (const accumulator of accumulatorsOf(values)) accumulator.add(row);

@@ -2,13 +2,7 @@
 import type { IndexField } from "../index/catalog.ts";
 import { LONG_SORT_VALUE, NO_SORT_VALUE, sortValueOf } from "../index/document-entry.ts";
 import type { IndexWatcher, SearchIndex } from "../index/search-index.ts";
-import {
-  decodeNumber,
-  EMPTIED,
-  exactRange,
-  TermKind,
-  valueOfTerm,
-} from "../index/terms.ts";
+import { decodeNumber, EMPTIED, exactRange, TermKind, valueOfTerm } from "../index/terms.ts";
 import { type Column, NumberColumn, TextColumn } from "./columns.ts";
 import { ReadColumn, ReadNumbers } from "./read-column.ts";
 import { TermCache } from "./term-cache.ts";
@@ -76,7 +70,7 @@ export class IndexCaches implements IndexWatcher {
   get quietUntilMs(): number {
     if (this.#quietUntilMs !== undefined) return this.#quietUntilMs;
     const index = this.#index.open();
-const isSettled = index.postings.first(exactRange(EMPTIED)) === undefined && !index.hasUnread;
+    const isSettled = index.postings.first(exactRange(EMPTIED)) === undefined && !index.hasUnread;
     const untilMs = isSettled
       ? Math.min(index.firstExpiry("expiry"), index.firstExpiry("fieldExpiry"))
       : -1;

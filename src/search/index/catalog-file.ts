@@ -36,7 +36,8 @@ export function readCatalog(records: Records): StoredCatalog {
   const file = new PartFile(records, KEY);
   let text = "";
   let partCount = 0;
-  for (let part = file.read(0); part !== undefined; part = file.read(++partCount)) text += latin1Of(part, 0, part.length);
+  for (let part = file.read(0); part !== undefined; part = file.read(++partCount))
+    text += latin1Of(part, 0, part.length);
   if (text === "") return NO_CATALOG;
   const [whole, ...changes] = text.split("\n");
   const entries = new Map((JSON.parse(whole!) as IndexCatalog).map((entry) => [entry.name, entry]));
@@ -45,19 +46,36 @@ export function readCatalog(records: Records): StoredCatalog {
     for (const name of removed) entries.delete(name);
     for (const entry of added) entries.set(entry.name, entry);
   }
-  return { catalog: newestEntries([...entries.values()]), partCount, wholePartCount: Math.ceil(whole!.length / PART_BYTES) };
+  return {
+    catalog: newestEntries([...entries.values()]),
+    partCount,
+    wholePartCount: Math.ceil(whole!.length / PART_BYTES),
+  };
 }
 
 /** `mayAppend`: all nodes read CATALOG_CHANGES_FORMAT. */
-export function writeCatalog(records: Records, before: StoredCatalog, catalog: IndexCatalog, mayAppend: boolean): StoredCatalog {
+export function writeCatalog(
+  records: Records,
+  before: StoredCatalog,
+  catalog: IndexCatalog,
+  mayAppend: boolean,
+): StoredCatalog {
   const { partCount, wholePartCount } = before;
   const file = new PartFile(records, KEY);
-  if (mayAppend && wholePartCount >= LONG_PARTS_MIN && partCount - wholePartCount < CHANGE_PARTS_MAX) {
+  if (
+    mayAppend &&
+    wholePartCount >= LONG_PARTS_MIN &&
+    partCount - wholePartCount < CHANGE_PARTS_MAX
+  ) {
     const gone = new Set(before.catalog);
     const added = catalog.filter((entry) => !gone.delete(entry));
     const change: CatalogDifference = { added, removed: [...gone].map(({ name }) => name) };
     records.raiseFormat(CATALOG_CHANGES_FORMAT);
-    return { catalog, partCount: writeParts(file, partCount, `\n${JSON.stringify(change)}`), wholePartCount };
+    return {
+      catalog,
+      partCount: writeParts(file, partCount, `\n${JSON.stringify(change)}`),
+      wholePartCount,
+    };
   }
   file.create();
   const count = writeParts(file, 0, JSON.stringify(catalog));
@@ -67,6 +85,7 @@ export function writeCatalog(records: Records, before: StoredCatalog, catalog: I
 /** Returns the number of the next part. */
 function writeParts(file: PartFile, first: number, text: string): number {
   let number = first;
-  for (let at = 0; at < text.length; at += PART_BYTES) file.write(number++, Buffer.from(text.slice(at, at + PART_BYTES), "latin1"));
+  for (let at = 0; at < text.length; at += PART_BYTES)
+    file.write(number++, Buffer.from(text.slice(at, at + PART_BYTES), "latin1"));
   return number;
 }

@@ -120,7 +120,7 @@ export function coversKey({ prefixes }: IndexDefinition, key: string): boolean {
 
 /** Returns true if `later` is the index `earlier`, with any number of further fields. */
 export function isExtension(earlier: IndexDefinition, later: IndexDefinition | undefined): boolean {
- if (later === undefined || later === earlier) return later === earlier;
+  if (later === undefined || later === earlier) return later === earlier;
   const fields = later.fields.slice(0, earlier.fields.length);
   const { source, skipsScan } = earlier;
   return Bun.deepEquals(earlier, { ...later, fields, source, skipsScan });
@@ -134,7 +134,9 @@ function newestFirst(left: CatalogEntry, right: CatalogEntry): number {
 export function newestEntries(entries: IndexCatalog): IndexCatalog {
   const names = new Set<string>();
   let deletions = 0;
-  return entries.toSorted(newestFirst).filter(({ name }) => !names.has(name) && names.add(name))
+  return entries
+    .toSorted(newestFirst)
+    .filter(({ name }) => !names.has(name) && names.add(name))
     .filter((entry) => !isDeletion(entry) || deletions++ < DELETIONS_MAX);
 }
 

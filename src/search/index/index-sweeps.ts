@@ -8,7 +8,6 @@
  *   - keeps the lists of vectors in shape
  */
 
-import type { IndexTable } from "./index-table.ts";
 import { WorkGroup } from "../../base/scheduler.ts";
 import { SLOT_COUNT } from "../../base/slots/slot.ts";
 import { SLOT_POSITIONS } from "../../lsm/keys/order-key.ts";
@@ -18,6 +17,7 @@ import { FILLED } from "../../store/types/streams/index-root.ts";
 import type { Boundary } from "../../store/units/boundary.ts";
 import { SUSPENDED } from "../../store/units/interrupt.ts";
 import { coversKey } from "./catalog.ts";
+import type { IndexTable } from "./index-table.ts";
 import { nameInSlot } from "./index-trees.ts";
 import { type ReadArrivals, type SearchIndex, SWEEP_SHARE } from "./search-index.ts";
 import { EMPTIED, exactRange, numberRange, TermKind } from "./terms.ts";
@@ -76,12 +76,14 @@ export class IndexSweeps {
     while (this.#mustLookAtAll || this.#due.size > 0) {
       await this.#nextTurn(WorkGroup.UPKEEP);
       if (!this.#mayWrite) break;
-      await store.runUnit(() => this.#mayWrite && this.#sweepFirst()).catch((error) => {
-        const [failed] = this.#due;
-        this.#due.delete(failed!);
-        this.#mustLookAtAll = false;
-        store.boundary.refusalOf(error, { work: "index" });
-      });
+      await store
+        .runUnit(() => this.#mayWrite && this.#sweepFirst())
+        .catch((error) => {
+          const [failed] = this.#due;
+          this.#due.delete(failed!);
+          this.#mustLookAtAll = false;
+          store.boundary.refusalOf(error, { work: "index" });
+        });
     }
     this.#due.clear();
     this.#isRunning = false;
@@ -89,7 +91,9 @@ export class IndexSweeps {
 
   #sweepFirst(): void {
     const { table } = this.#indexes;
-    if (this.#mustLookAtAll) for (const index of table.all) if (index.sweepDueMs <= this.#store.nowMs) this.#due.add(index);
+    if (this.#mustLookAtAll)
+      for (const index of table.all)
+        if (index.sweepDueMs <= this.#store.nowMs) this.#due.add(index);
     this.#mustLookAtAll = false;
     const [index] = this.#due;
     if (index === undefined) return;
@@ -108,7 +112,8 @@ export class IndexSweeps {
     const settleSome = (): void => {
       this.#steps = 0;
       for (next = first; next < keys.length && (next === first || !this.#isUnitFull); next++)
-        for (const index of this.#indexes.table.covering(keys[next]!)) index.settle(keys[next]!, arrivals);
+        for (const index of this.#indexes.table.covering(keys[next]!))
+          index.settle(keys[next]!, arrivals);
     };
     try {
       for (; first < keys.length; first = next) {

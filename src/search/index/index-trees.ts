@@ -482,7 +482,9 @@ export class IndexTrees {
     this.termLists = new TextTree(pages);
     this.postings = new PostingTree(pages, onPosting);
     this.lengths = new LengthTree(pages);
-    this.all = [this.names, this.heads, this.termLists, this.postings, this.lengths].map(({ items }) => items);
+    this.all = [this.names, this.heads, this.termLists, this.postings, this.lengths].map(
+      ({ items }) => items,
+    );
   }
 }
 

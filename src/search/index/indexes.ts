@@ -24,9 +24,9 @@ import {
   isExtension,
   newestEntries,
 } from "./catalog.ts";
+import { NO_CATALOG, readCatalog, type StoredCatalog, writeCatalog } from "./catalog-file.ts";
 import { DocumentReader } from "./document-reader.ts";
 import { IndexSweeps } from "./index-sweeps.ts";
-import { NO_CATALOG, readCatalog, type StoredCatalog, writeCatalog } from "./catalog-file.ts";
 import { IndexTable } from "./index-table.ts";
 import { type IndexParts, SearchIndex } from "./search-index.ts";
 
@@ -58,15 +58,15 @@ class Indexes implements IndexHook {
       reader: new DocumentReader(records, store),
       moves: parts.slotMoves,
       limits: store,
-opened: new Set(),
+      opened: new Set(),
     };
   }
 
   reset(): void {
     this.cacheHost.memory.clear();
     this.#clearNotes();
-if (this.#parts.log.format >= SEARCH_FORMAT) this.#install(undefined);
-else this.#load(NO_CATALOG);
+    if (this.#parts.log.format >= SEARCH_FORMAT) this.#install(undefined);
+    else this.#load(NO_CATALOG);
   }
 
   maintain(): void {
@@ -77,7 +77,8 @@ else this.#load(NO_CATALOG);
   /** Sweeps one index, or all that are due. A restore leaves that to the server. */
   #sweep(index?: SearchIndex): void {
     const { options } = this.#parts;
-    if (options.isRestoring !== true) this.#sweeps.run(index).catch((error) => options.onFatal(error));
+    if (options.isRestoring !== true)
+      this.#sweeps.run(index).catch((error) => options.onFatal(error));
   }
 
   /** The same array as long as nothing changes. */
@@ -100,7 +101,9 @@ else this.#load(NO_CATALOG);
   }
 
   #load(stored: StoredCatalog): void {
-    this.#install(new IndexTable(stored, (definition) => new SearchIndex(definition, this.#indexParts)));
+    this.#install(
+      new IndexTable(stored, (definition) => new SearchIndex(definition, this.#indexParts)),
+    );
   }
 
   #install(loaded: IndexTable | undefined): void {
@@ -119,9 +122,12 @@ else this.#load(NO_CATALOG);
   merge(entries: IndexCatalog): void {
     const before = this.table;
     const known = before.stored.catalog;
-    const others = entries.filter((entry) => !Bun.deepEquals(entry, before.entries.get(entry.name)));
+    const others = entries.filter(
+      (entry) => !Bun.deepEquals(entry, before.entries.get(entry.name)),
+    );
     const catalog = newestEntries([...others, ...known]);
-    if (catalog.length === known.length && catalog.every((entry, at) => entry === known[at])) return;
+    if (catalog.length === known.length && catalog.every((entry, at) => entry === known[at]))
+      return;
     const definitions = new Map(catalog.map(({ name, definition }) => [name, definition]));
     const mayAppend = this.#parts.log.refusalOfFormat(CATALOG_CHANGES_FORMAT) === undefined;
     this.#records.raiseFormat(formatOfEntries(entries));
@@ -139,7 +145,7 @@ else this.#load(NO_CATALOG);
 
   #indexFor(definition: IndexDefinition): SearchIndex {
     const named = this.named(definition.name);
-const earlier = named && isExtension(named.definition, definition) ? named : undefined;
+    const earlier = named && isExtension(named.definition, definition) ? named : undefined;
     if (earlier?.definition.fields.length === definition.fields.length) return earlier;
     const index = new SearchIndex(definition, this.#indexParts);
     if (earlier === undefined) index.create();
@@ -155,8 +161,7 @@ const earlier = named && isExtension(named.definition, definition) ? named : und
 
   noteWrite(bytes: Uint8Array, start: number, end: number): void {
     const key = latin1Of(bytes, start, end);
-    if (this.#cached?.covering(key).length === 0)
-      return;
+    if (this.#cached?.covering(key).length === 0) return;
     this.#beginNotes();
     this.#notedKeys.add(key);
   }
@@ -182,10 +187,13 @@ const earlier = named && isExtension(named.definition, definition) ? named : und
     // The notes may be those of a held unit that has paused.
     if (!this.#records.hasWrites) return;
     this.asStored(() => {
-      for (const { start, end } of this.#notedSlots) for (const index of this.all) index.markEmptied(start, end);
+      for (const { start, end } of this.#notedSlots)
+        for (const index of this.all) index.markEmptied(start, end);
       for (const key of this.#notedKeys)
-        for (const index of this.table.covering(key)){ index.settle(key, "none");
- if (index.vectors.size > 0) this.#sweep(index); }
+        for (const index of this.table.covering(key)) {
+          index.settle(key, "none");
+          if (index.vectors.size > 0) this.#sweep(index);
+        }
     });
     this.#clearNotes();
   }

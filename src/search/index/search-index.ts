@@ -47,9 +47,11 @@ import type { DocumentReader } from "./document-reader.ts";
 import {
   DOCUMENTS_MAX,
   FAILURE_PIECE,
-IndexTrees, type LengthTree, type NameTree,
+  IndexTrees,
+  type LengthTree,
+  type NameTree,
   nameInSlot,
-type PostingTree,
+  type PostingTree,
 } from "./index-trees.ts";
 import { PartFile, removeSystemKey, selectSystemKey } from "./part-file.ts";
 import {
@@ -153,7 +155,7 @@ export class SearchIndex {
     this.#moves = moves;
     this.#limits = limits;
     this.#key = Buffer.from(`index:${definition.name}`, "latin1");
-this.#opened = opened;
+    this.#opened = opened;
     for (const field of definition.fields)
       if (field.type === "VECTOR")
         this.vectors.set(
@@ -169,7 +171,9 @@ this.#opened = opened;
   #makeTrees(): IndexTrees {
     const [oldest] = this.#opened;
     if (this.#opened.add(this).size > OPENED_MAX) oldest!.close();
-    this.#openTrees = new IndexTrees(new StreamPages(this.#records, this.root), (term, document) => this.watcher?.notePosting(term, document));
+    this.#openTrees = new IndexTrees(new StreamPages(this.#records, this.root), (term, document) =>
+      this.watcher?.notePosting(term, document),
+    );
     return this.#openTrees;
   }
 
@@ -240,7 +244,7 @@ this.#opened = opened;
   change(action: () => void): void {
     this.#records.beginWrites();
     this.#records.addUndo(this.forget);
-this.sweepDueMs = 0;
+    this.sweepDueMs = 0;
     this.open();
     action();
     this.open().#save();
@@ -338,7 +342,12 @@ this.sweepDueMs = 0;
     this.#leaveOut(key);
     this.change(() => {
       this.root.failures++;
-      this.#trees.heads.put(0, JSON.stringify(failure), this.#trees.heads.get(0, FAILURE_PIECE), FAILURE_PIECE);
+      this.#trees.heads.put(
+        0,
+        JSON.stringify(failure),
+        this.#trees.heads.get(0, FAILURE_PIECE),
+        FAILURE_PIECE,
+      );
     });
   }
 

@@ -60,7 +60,12 @@ function jsonField(name: string, matches: readonly string[], isArray: boolean): 
 /** The text of a value in a column. A number stands for its shortest text. */
 export type CachedValue = string | number;
 
-export function cachedField(name: string, value: CachedValue, isJson: boolean, loadsArrays: boolean): RowField | undefined {
+export function cachedField(
+  name: string,
+  value: CachedValue,
+  isJson: boolean,
+  loadsArrays: boolean,
+): RowField | undefined {
   if (value === ABSENT) return undefined;
   return isJson ? jsonField(name, [`${value}`], loadsArrays) : [name, `${value}`];
 }
@@ -127,7 +132,7 @@ export class FieldReader {
       const value = columns[at]!.numbers.get(document) ?? columns[at]!.texts.get(document);
       if (value === undefined) return undefined;
       const field = cachedField(loads[at]!.name, value, this.#isJson, this.#wanted.loadsArrays);
- if (field !== undefined) fields.push(field);
+      if (field !== undefined) fields.push(field);
     }
     return fields;
   }

@@ -23,7 +23,14 @@ import {
   type SortOrder,
   scoreOf,
 } from "./ranker.ts";
-import { BATCH_ROWS, type ValueBatch, type EncodedHash, FieldReader, type RowField, type RowLoads } from "./row-fields.ts";
+import {
+  BATCH_ROWS,
+  type EncodedHash,
+  FieldReader,
+  type RowField,
+  type RowLoads,
+  type ValueBatch,
+} from "./row-fields.ts";
 import { scoredWords, scoresOf } from "./scores.ts";
 
 /** A step ends after so many rows, or so many bytes. A changed document may need a long test, and so ends it, too. */
@@ -94,7 +101,8 @@ export function* selectRows(
   parts: ViewParts,
   selection: RowSelection,
   take: (row: FoundRow) => void,
- takeBatch?: TakeBatch): Steps<number> {
+  takeBatch?: TakeBatch,
+): Steps<number> {
   const { memory } = parts;
   const { usedBytes } = memory;
   for (let spares = 0; ; spares = Math.max(SPARES_MIN, spares * SPARES_FACTOR)) {
@@ -104,7 +112,10 @@ export function* selectRows(
         view = new IndexView(parts);
       };
       const matcher = new Matcher(view!, selection.query, spares);
-      const total = yield* new Selector(view!, matcher, yield* matcher.findAll(), selection).run(take, takeBatch);
+      const total = yield* new Selector(view!, matcher, yield* matcher.findAll(), selection).run(
+        take,
+        takeBatch,
+      );
       if (total !== undefined) return total;
     } finally {
       view?.close();
@@ -137,7 +148,8 @@ class Selector implements RankerParts {
     if (count === 0 || offset >= this.#total) return this.#total;
     const words = needsScores || order?.by === "score" ? scoredWords(query.condition) : NONE;
     if (words.length > 0) this.scores = yield* scoresOf(this.view, words, this.matches);
-    if (order === undefined) return yield* this.#passUnranked(take, count === Infinity ? takeBatch : undefined);
+    if (order === undefined)
+      return yield* this.#passUnranked(take, count === Infinity ? takeBatch : undefined);
 
     const rows = yield* this.#sortedRows(order);
     if (rows === undefined) return undefined;
@@ -182,14 +194,17 @@ class Selector implements RankerParts {
     };
     const passBatch = (): void => {
       const count = this.view.readUnchanged(this.matches, place, BATCH_ROWS);
-      const batch = this.view.isIntact(documents[0]!) ? this.#fields.cachedBatch(documents, count) : undefined;
+      const batch = this.view.isIntact(documents[0]!)
+        ? this.#fields.cachedBatch(documents, count)
+        : undefined;
       if (batch === undefined || batch.count === 0) passSome();
       else {
         takeBatch!(batch);
         place += batch.count;
       }
     };
-    while (left > 0 && place < this.matches.count) yield takeBatch === undefined ? passSome : passBatch;
+    while (left > 0 && place < this.matches.count)
+      yield takeBatch === undefined ? passSome : passBatch;
     return this.#total;
   }
 

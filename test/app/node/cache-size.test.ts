@@ -2,6 +2,7 @@ import { expect, test } from "bun:test";
 import { CacheSize } from "../../../src/app/node/cache-size.ts";
 import type { Clock } from "../../../src/base/clock.ts";
 import { DerivedMemory } from "../../../src/base/memory/derived-memory.ts";
+import type { ProcessMemory } from "../../../src/base/memory/process-memory.ts";
 import { BlockCache } from "../../../src/lsm/table/block-cache.ts";
 
 const MIB = 1024 * 1024;
@@ -130,4 +131,27 @@ test("images get all that the block cache loses, which has whole slabs", () => {
     expect(blocks.capacityBytes + images.capacityBytes).toBe(own + 2 * MIB);
     expect(blocks.capacityBytes / MIB).toBe(Math.ceil(own / 4 / MIB));
   }
+});
+
+test("derived caches give way once the others have nothing left, and may grow again afterwards", () => {
+  const empty = { capacityBytes: MIB, slabBytes: 0, resize: () => undefined };
+  const derived = new DerivedMemory({ limitBytes: BUDGET });
+  const take = () => derived.take({ usedMs: 0, discard: () => undefined }, 2 * MIB);
+  const clock = { every: () => ({ cancel: () => undefined }) };
+  const size = new CacheSize(
+    { blocks: empty, images: empty, derived },
+    {} as ProcessMemory,
+    BUDGET,
+    clock,
+  );
+  expect([take(), size.isEmpty, size.shrink(MIB), size.isEmpty, take()]).toEqual([
+    true,
+    false,
+    2 * MIB,
+    true,
+    false,
+  ]);
+  size.restore();
+  size.restore();
+  expect(take()).toBe(true);
 });

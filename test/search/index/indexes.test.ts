@@ -81,6 +81,7 @@ test("a word is found in every zone", async () => {
 });
 
 test("an expired document does not count before its key is removed, and its number is used again", async () => {
+  expect(await search(store, ["*"])).toEqual([0, []]);
   await put("old", { tags: "a", v: [1, 2] }, store.nowMs + 3_600_000);
   fixture.clock.cancelTimers();
   fixture.clock.shiftMs = 7_200_000;
@@ -88,6 +89,7 @@ test("an expired document does not count before its key is removed, and its numb
   await put("near", { v: [9, 9] });
   const nearest = ["*=>[KNN 1 @v $q]", "DIALECT", "2", "PARAMS", "2", "q", "\0".repeat(8)];
   expect(await search(store, nearest)).toEqual([1, ["near"]]);
+  expect(await search(store, ["*", "NOCONTENT"])).toEqual([1, ["near"]]);
   store.keepsExpired = false;
   await put("near", undefined);
   await sweepUntil(store, isEmpty);
@@ -127,6 +129,18 @@ test("heartbeats continue while a long document is indexed", async () => {
   watchPassing(() => looks++);
   await put("long", { text: MANY_WORDS }).finally(() => watchPassing(undefined));
   expect(looks).toBeGreaterThan(2);
+});
+
+test("a write of tags and numbers does not split the text beside them again", async () => {
+  const text = "word ".repeat(20_000);
+  await put("long", { text, n: 1, v: [1, 2] });
+  let looks = 0;
+  watchPassing(() => looks++);
+  await put("long", { text, tags: "a", v: [1, 2] }).finally(() => watchPassing(undefined));
+  expect(looks).toBeLessThan(2);
+  expect(await checkIndexes(store)).toEqual([]);
+  await put("long", { text, n: "none", v: [1, 2] });
+  expect(await search(store, ["word"])).toEqual([0, []]);
 });
 
 test("a scan finds each lasting posting once, while runs are split", async () => {

@@ -79,7 +79,10 @@ test("a change of a long catalog writes little, unless a node is too old for tha
 
 test("a catalog is the same after a restart, with more changes than are appended", async () => {
   for (let number = 0; number < 280; number++)
-    await merge({ name: number % 10 === 0 ? `tenant${number}` : `gone${number}`, stamp: 1000 + number });
+    await merge({
+      name: number % 10 === 0 ? `tenant${number}` : `gone${number}`,
+      stamp: 1000 + number,
+    });
   const { catalog } = indexesOf(fixture.store);
   await fixture.reopen();
   await fixture.run((store) => expect(indexesOf(store).catalog).toEqual(catalog));
