@@ -7,6 +7,7 @@ import { backupCommand } from "./backup/backup.ts";
 import { bloomCommand } from "./bloom.ts";
 import { clusterCommand } from "./cluster/cluster.ts";
 import { forwardCommand } from "./cluster/forwarding.ts";
+import { lifecycleCommand } from "./cluster/lifecycle.ts";
 import { setsCommand } from "./cluster/many-sets.ts";
 import { moveRateCommand } from "./cluster/move-rate.ts";
 import { silenceCommand } from "./cluster/silence.ts";
@@ -70,6 +71,7 @@ const COMMANDS = [
   fillCommand,
   tablesCommand,
   clusterCommand,
+  lifecycleCommand,
   setsCommand,
   consoleCommand,
   forwardCommand,

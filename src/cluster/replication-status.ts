@@ -4,6 +4,7 @@
  * Positions are indexes of frames, since these mean the same on every node of a set; bytes of log do not.
  */
 
+import type { CopyRefusal, HealingReport } from "../base/slots/healing-report.ts";
 import type { SessionState } from "./coordination/coordinator.ts";
 import type { Audience } from "./endpoint.ts";
 import type { Admission, Role, Takeovers } from "./replication/member-status.ts";
@@ -42,6 +43,8 @@ export interface TransferStatus {
   readonly phase: "preparing" | "transferring" | "verifying" | "installing" | "catching-up";
   readonly doneBytes: number;
   readonly totalBytes: number;
+  /** The mean rate so far; only the sender knows it. */
+  readonly bytesPerSecond?: number;
   /** Since the other one said something. */
   readonly heardMsAgo: number;
 }
@@ -50,6 +53,13 @@ export interface TransferStatus {
 export interface CheckpointStatus {
   readonly sending: TransferStatus | undefined;
   readonly receiving: TransferStatus | undefined;
+  readonly healing?: HealingReport | undefined;
+  readonly refusal?: CopyRefusal | undefined;
+  /** Disk space of the checkpoint that this node receives, or has received in part. */
+  readonly stagedBytes?: number;
+  /** Checkpoints that this node has begun to send, and those that had to give way. */
+  readonly begunCount?: number;
+  readonly restartCount?: number;
 }
 
 /**
@@ -100,6 +110,8 @@ export interface Replication {
   readonly isServing: boolean;
   /** Whether this node, a replica, hears its writer: what it shows is hardly older than what was last committed. */
   readonly hearsWriter: boolean;
+  /** True while this node has no frame of its set: it is new, or has dropped its data for a copy. */
+  readonly isEmpty?: boolean;
   /** Other nodes, members and learners, that durably have everything up to frame `index`; 0 unless it serves. */
   countHolders(index: number): number;
   /** Calls `listener` whenever countHolders may have grown, until the returned function is called. */

@@ -325,6 +325,11 @@ export class Lsm {
     return { state, release: this.#tables.retain(state.levels.flat()) };
   }
 
+  /** Keeps the file of a table that the manifest names now, until the returned function is called. */
+  retain(table: { readonly id: number }): () => void {
+    return this.#tables.retain([table]);
+  }
+
   /** Hides lower sequences of slots [startSlot, endSlot) from reads at once. */
   addRangeDeletion(sequence: number, startSlot: number, endSlot: number): void {
     assert(startSlot < endSlot, "a range deletion covers a slot");

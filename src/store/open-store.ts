@@ -22,7 +22,6 @@ import { type Arena, ArenaPool } from "../wal/segment.ts";
 import { finishInstallation } from "./directory/checkpoint-staging.ts";
 import { openIdentity, raiseFormat } from "./directory/identity.ts";
 import { refuseUnfinishedRestore } from "./directory/restore-marker.ts";
-import { BackupRoom } from "./log/backup-room.ts";
 import { CommitPipeline } from "./log/commit-pipeline.ts";
 import { DatabaseSpaces, SPACES_KEY } from "./log/database-spaces.ts";
 import { FEEDS_KEY, FeedSources } from "./log/feed-sources.ts";
@@ -134,13 +133,11 @@ export async function openStore(options: OpeningOptions): Promise<OpenedStore> {
   segments.bind(log, pipeline);
   replica?.bind(pipeline, options.replication!.retainBytesMax);
   const wideUnits = new WideUnits(log, segments, options);
-  const backupRoom = options.backup && new BackupRoom(options.backup, { log, lsm, segments });
   const own = { applyEntry, slotHash, replay, log, pipeline, segments, options, replica };
   const parts = {
     ...data,
     ...own,
     wideUnits,
-    backupRoom,
     derived: new DerivedMemory(options.account),
   };
   store = new Store(parts, options.openIndexes);

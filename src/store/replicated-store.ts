@@ -17,6 +17,7 @@ import type { Log } from "../wal/log.ts";
 import { type Checkpoint, captureCheckpoint } from "./directory/checkpoint.ts";
 import {
   type CheckpointStaging,
+  canContinueStaged,
   discardStaged,
   finishInstallation,
 } from "./directory/checkpoint-staging.ts";
@@ -55,7 +56,8 @@ export class ReplicatedStore {
     const { fileSystem, directory } = options;
     finishInstallation(fileSystem, directory);
     fileSystem.makeDirectory(directory);
-    discardStaged(fileSystem, directory);
+    const isFull = fileSystem.freeBytes(directory) <= options.minFreeDiskBytes() / 2;
+    if (isFull || !canContinueStaged(fileSystem, directory)) discardStaged(fileSystem, directory);
     const replicated = await openReplica(options, options.replication.commitIndex);
     return new ReplicatedStore(options, replicated);
   }

@@ -9,7 +9,6 @@ import type { FullOutcome } from "../lsm/compaction/full-compaction.ts";
 import type { LsmTuning } from "../lsm/tuning.ts";
 import type { StorageExecutor } from "../lsm/worker/storage-executor.ts";
 import type { ArenaPool } from "../wal/segment.ts";
-import type { BackupHold } from "./log/backup-room.ts";
 import type { SyncPolicy } from "./log/commit-pipeline.ts";
 import type { Boundary } from "./units/boundary.ts";
 
@@ -78,8 +77,34 @@ export interface StoreOptions {
   onRecovering(doneBytes: number, totalBytes: number): void;
 }
 
+/** Tables that stay on the disk for a reader, even after a merge has replaced them. */
+export interface TableHold {
+  readonly tables: readonly { readonly id: number; readonly bytes: number }[];
+  /** Files of the log that the reader has under a second name. */
+  readonly logFiles?: readonly { readonly number: number; readonly bytes: number }[];
+  /** Called when those tables take space that the store needs. The reader has to release them. */
+  onShortOfRoom(): void;
+}
+
+/** The claims of a backup. The store reads them whenever it could delete a file, and once a second. */
+export interface BackupHold extends TableHold {
+  /** Frames from this index on are kept, also across a restart … */
+  readonly firstIndex: number;
+  /** … unless their files take more than this beside the files that the store needs. */
+  readonly logBytesMax: number;
+  /** … or are more than so many open files. */
+  readonly logFilesMax?: number | undefined;
+}
+
 /** "disk" and "damage" keep merges from running. "replica": the merges of a replica are behind, which slows no writer. */
-export type SlowCause = "compaction" | "flush" | "eviction" | "disk" | "damage" | "replica";
+export type SlowCause =
+  | "compaction"
+  | "flush"
+  | "eviction"
+  | "disk"
+  | "damage"
+  | "replica"
+  | "healing";
 
 export interface CompactReport {
   readonly state: "started" | "running" | FullOutcome;

@@ -7,7 +7,6 @@ import type { SlotHash } from "../base/slots/slot.ts";
 import type { Lsm } from "../lsm/lsm.ts";
 import type { Memtable } from "../lsm/memtable/memtable.ts";
 import type { Log } from "../wal/log.ts";
-import type { BackupRoom } from "./log/backup-room.ts";
 import type { CommitPipeline } from "./log/commit-pipeline.ts";
 import type { DatabaseSpaces } from "./log/database-spaces.ts";
 import type { FeedSources } from "./log/feed-sources.ts";
@@ -36,7 +35,6 @@ export interface StoreParts {
   readonly seed: HashSeed;
   readonly slotHash: SlotHash;
   readonly options: StoreOptions;
-  readonly backupRoom: BackupRoom | undefined;
   /** Set if the store opened as a replica: takes the frames of another node. */
   readonly replica: ReplicaLog | undefined;
 }

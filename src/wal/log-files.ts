@@ -23,6 +23,18 @@ export interface Retention {
   readonly filesMax?: number | undefined;
 }
 
+/** Absent and slow nodes, the backup, and a node that gets a checkpoint. */
+export type LogKeeper = "nodes" | "backup" | "copy";
+
+export class KeptLog {
+  /** Read whenever a file could go; undefined if nothing is kept. */
+  retention: Retention | undefined = undefined;
+  /** A second budget, by the free space of the disk. */
+  roomBytes = Number.POSITIVE_INFINITY;
+  /** Bytes of the files that stay for this keeper, and for no later one. */
+  bytes = 0;
+}
+
 /** After a long outage a backup lets go of thousands of files. Deleting them in one turn would stall clients. */
 const BACKUP_DELETIONS_MAX = 16;
 
@@ -38,11 +50,11 @@ export class LogFiles {
   #hasRemovedNames = false;
   /** Number of the first segment whose records are not all in tables. */
   #deletableBefore = 0;
-  #retention: Retention = { from: Number.POSITIVE_INFINITY, bytesMax: 0 };
-  /** A second claim, which is read each time. */
-  backupRetention: Retention | undefined = undefined;
-  /** Bytes of the files that only the backup keeps. */
-  backupBytes = 0;
+  readonly kept: Readonly<Record<LogKeeper, KeptLog>> = {
+    nodes: new KeptLog(),
+    backup: new KeptLog(),
+    copy: new KeptLog(),
+  };
   isSyncing = false;
   /** Told when files have been deleted: the first frame that is left, and whether one to be kept has gone. */
   onDeleted: ((firstIndex: number, wasToBeKept: boolean) => void) | undefined = undefined;
@@ -96,8 +108,8 @@ export class LogFiles {
     this.deleteOld(durableIndex);
   }
 
-  retain(retention: Retention, durableIndex: number): void {
-    this.#retention = retention;
+  retain(keeper: LogKeeper, retention: Retention | undefined, durableIndex: number): void {
+    this.kept[keeper].retention = retention;
     this.deleteOld(durableIndex);
   }
 
@@ -114,24 +126,28 @@ export class LogFiles {
       bytes += segments[deletable]!.writtenEnd;
       deletable++;
     }
-    let count = this.#countUnclaimed(this.#retention, deletable, bytes);
-    if (this.backupRetention !== undefined) {
-      const unclaimed = Math.min(
-        BACKUP_DELETIONS_MAX,
-        this.#countUnclaimed(this.backupRetention, deletable, bytes),
-      );
-      this.backupBytes = 0;
-      while (count > unclaimed) this.backupBytes += segments[--count]!.writtenEnd;
+    const { nodes, backup, copy } = this.kept;
+    let count = deletable;
+    for (const kept of [copy, backup, nodes]) {
+      const unclaimed = this.#countUnclaimed(kept, deletable, bytes);
+      kept.bytes = 0;
+      while (count > unclaimed) kept.bytes += segments[--count]!.writtenEnd;
     }
-    if (count > 0) this.#delete(count, segments[count]!.firstIndex > this.#retention.from);
+    if (backup.retention !== undefined)
+      while (count > BACKUP_DELETIONS_MAX) backup.bytes += segments[--count]!.writtenEnd;
+    const from = nodes.retention?.from ?? Number.POSITIVE_INFINITY;
+    if (count > 0) this.#delete(count, segments[count]!.firstIndex > from);
   }
 
   /** Returns how many of the first `deletable` files, which take `deletableBytes`, the retention lets go. */
   #countUnclaimed(
-    { from, bytesMax, filesMax = Number.POSITIVE_INFINITY }: Retention,
+    { retention, roomBytes }: KeptLog,
     deletable: number,
     deletableBytes: number,
   ): number {
+    if (retention === undefined) return deletable;
+    const { from, filesMax = Number.POSITIVE_INFINITY } = retention;
+    const bytesMax = Math.min(retention.bytesMax, roomBytes);
     const { segments } = this;
     let count = 0;
     for (let bytes = deletableBytes; count < deletable; count++) {

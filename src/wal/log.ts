@@ -28,7 +28,7 @@ import {
   sealFrame,
   writeSegmentHeader,
 } from "./frame.ts";
-import { LogFiles, type Retention } from "./log-files.ts";
+import { LogFiles, type LogKeeper, type Retention } from "./log-files.ts";
 import { type FrameBytes, LogReader } from "./log-reader.ts";
 import { endBehind, positionAfter, type ReceivedFrame, verifyFrames } from "./received-frames.ts";
 import { type Arena, type LogPosition, Segment, segmentFileName } from "./segment.ts";
@@ -505,18 +505,12 @@ export class Log {
   }
 
   /** What is kept of those files for other nodes. */
-  retain(retention: Retention): void {
-    this.#files.retain(retention, this.#deletableIndex);
+  retain(retention: Retention | undefined, keeper: LogKeeper = "nodes"): void {
+    this.#files.retain(keeper, retention, this.#deletableIndex);
   }
 
-  /** Keeps files for a backup, too. `retention` is read whenever a file could go. */
-  retainForBackup(retention: Retention): void {
-    this.#files.backupRetention = retention;
-  }
-
-  /** Bytes of the files that only the backup keeps. */
-  get backupBytes(): number {
-    return this.#files.backupBytes;
+  get kept(): LogFiles["kept"] {
+    return this.#files.kept;
   }
 
   /** Told when files have been deleted: the first frame that is left, and whether one to be kept has gone. */

@@ -8,6 +8,7 @@ import {
   backupScenario,
   CRC16_SCENARIO,
   clusterScenario,
+  DISKS_SCENARIO,
   HELD_SCENARIO,
   PATCHES_SCENARIO,
   PRIORITIES_SCENARIO,
@@ -34,6 +35,7 @@ const SCENARIOS: readonly Scenario[] = [
   USERS_SCENARIO,
   ZONES_SCENARIO,
   PRIORITIES_SCENARIO,
+  DISKS_SCENARIO,
   backupScenario(),
   recoveryScenario(),
 ];

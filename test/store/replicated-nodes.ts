@@ -27,6 +27,8 @@ import { TracedFileSystem } from "../support/traced-file-system.ts";
 const START_MS = 1_700_000_000_000;
 const KIB = 1024;
 const RETAIN_BYTES_MAX = 1 << 30;
+/** Replicas flush early, as their tidying does, at about one commit in so many. */
+const EARLY_FLUSH_FRAMES = 23;
 
 export interface WorldOptions {
   readonly random: Random;
@@ -247,6 +249,9 @@ export class World {
       if (!isAll && this.random() < 0.4) continue;
       const matched = node.table.commonPrefix(this.writer.table);
       node.replicated.replica.commit(Math.min(this.committed, matched));
+      const { segments } = partsOf(node.session.store);
+      if (this.committed % EARLY_FLUSH_FRAMES === 0) segments.flushAll();
+      node.replicated.replica.continueFlush();
     }
   }
 

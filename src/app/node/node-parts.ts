@@ -25,6 +25,8 @@ import { dataLimitOf } from "./data-limit.ts";
 import { type MemoryPlan, sketchBytesOf } from "./memory-plan.ts";
 
 const SLOW_MESSAGES: Readonly<Record<SlowCause, string>> = {
+  healing:
+    "writes are slowed, so that a node can become a member of the replica set. If this lasts, raise cluster-checkpoint-rate, or check the disk and the network of that node",
   compaction:
     "writes are slowed to the rate of compaction. If this lasts, check engine-compaction-rate, use a faster disk or add a replica set",
   flush:

@@ -10,7 +10,7 @@
  */
 import type { Timer } from "../../base/clock.ts";
 import { StartupError } from "../../base/errors.ts";
-import type { BackupHold } from "../../store/log/backup-room.ts";
+import type { BackupHold } from "../../store/store-options.ts";
 import type { BackupLayout } from "../repository/documents.ts";
 import { Schedule } from "./schedule.ts";
 import { ArchiveFigures, type ArchiverOptions, type ArchiveSource, Term } from "./term.ts";

@@ -7,6 +7,8 @@
  *       ── chunk (bytes) ──────────────────►        at the writer's configured rate
  *       ◄─ end (installed, unneeded, failed) ─►     (gone)
  *
+ * A fetch at the end of a table says that the node has all of it, perhaps from an earlier checkpoint. Writers before 0.8.0 ignore it.
+ *
  * Messages may be lost, repeated or reordered. A message is one part, the head; a chunk has its bytes as a second part:
  *
  *   offset  size

@@ -7,15 +7,29 @@
  * accepts the checkpoint. It accepts only if its log has no frames that the checkpoint lacks and that could be committed
  * (Member.needsCheckpoint). If the node has caught up meanwhile, or has promised a later epoch, it drops the checkpoint.
  *
+ * If the disk has no room for both, the node's own data goes first, provided that the set can do without it (old-copy.ts).
+ *
  * Every problem ends the transfer: wrong bytes or sizes, another cluster's order hash, no room, a silent writer. The next
- * offer begins anew.
+ * offer of the same writer continues with the tables that have come, unless one of them was damaged.
  */
+
 import type { Clock, Timer } from "../../base/clock.ts";
 import type { FileSystem } from "../../base/disk/file-system.ts";
 import { CorruptionError, DiskFullError } from "../../base/errors.ts";
 import type { Logger } from "../../base/logger.ts";
-import { CHECKPOINT_LOG, CHECKPOINT_MANIFEST } from "../../store/directory/checkpoint.ts";
-import { CheckpointStaging } from "../../store/directory/checkpoint-staging.ts";
+import type { CopyRefusal } from "../../base/slots/healing-report.ts";
+import {
+  CHECKPOINT_LOG,
+  CHECKPOINT_MANIFEST,
+  FIRST_TABLE_FILE,
+} from "../../store/directory/checkpoint.ts";
+import {
+  CheckpointStaging,
+  canContinueStaged,
+  discardStaged,
+  dropData,
+  measureStaged,
+} from "../../store/directory/checkpoint-staging.ts";
 import { readIdentity } from "../../store/directory/identity.ts";
 import type { SetMember } from "../member/set-member.ts";
 import type { TransferStatus } from "../replication-status.ts";
@@ -34,6 +48,14 @@ const CHUNKS_MAX = 4;
 const RETRY_MS = 2000;
 /** The transfer ends if the writer has sent nothing for this long. */
 const SILENCE_MS = 15_000;
+/** Room for the file that decides a drop of the data. Less data than this is not worth a drop. */
+const DROP_BYTES_MIN = 16 * 1024;
+const REFUSALS: Readonly<Record<CopyRefusal["reason"], string>> = {
+  hash: "its keys are ordered by another hash",
+  disk: "there is no room on the disk. Free some space, or enlarge the disk",
+  "old-copy":
+    "there is no room on the disk beside the old data, which the replica set may still need. Start its other nodes, or free some space",
+};
 
 export interface CheckpointReceiverOptions {
   readonly fileSystem: FileSystem;
@@ -45,7 +67,11 @@ export interface CheckpointReceiverOptions {
   /** Disk space that must stay free. */
   spareDiskBytes(): number;
   /** Undefined until this node has found its replica set. */
-  member(): Pick<SetMember, "needsCheckpoint" | "install"> | undefined;
+  member(): Pick<SetMember, "needsCheckpoint" | "install" | "status"> | undefined;
+  /** Bytes of the node's own log and tables. */
+  storedBytes(): number;
+  /** Returns true if these may go before the checkpoint of the writer of `epoch` has come. */
+  mayDropData(epoch: number): boolean;
   send(to: string, parts: readonly Uint8Array[]): void;
   onFatal(error: Error): void;
 }
@@ -74,10 +100,22 @@ export class CheckpointReceiver {
   /** Work on staged files. It may outlast its transfer. */
   #working: Promise<void> = Promise.resolve();
   #workCount = 0;
+  /** Bytes that an interrupted transfer has left staged. */
+  #leftBytes = 0;
+  #isDropping = false;
+  /** Why the last offer was not taken; undefined once the node takes one, or needs none. */
+  refusal: CopyRefusal | undefined = undefined;
 
   constructor(options: CheckpointReceiverOptions) {
     this.#options = options;
     this.#ticker = options.clock.every(TICK_MS, () => this.#tick());
+    const { fileSystem, directory } = options;
+    if (canContinueStaged(fileSystem, directory))
+      this.#leftBytes = measureStaged(fileSystem, directory);
+  }
+
+  get stagedBytes(): number {
+    return this.#leftBytes + (this.#transfer?.window.doneBytes ?? 0);
   }
 
   /** Undefined if no checkpoint is being received. */
@@ -97,7 +135,7 @@ export class CheckpointReceiver {
       const transfer = this.#transfer;
       if (transfer?.from !== from || transfer.offer.id !== message.id) return;
       if (message.type === "chunk") this.#onChunk(transfer, message);
-      else if (message.type === "end") this.#drop(transfer, "the writer has it no longer");
+      else if (message.type === "end") this.#interrupt(transfer, "the writer has it no longer");
     } catch (error) {
       this.#onError(error as Error);
     }
@@ -106,33 +144,49 @@ export class CheckpointReceiver {
   /** Ends the transfer. Resolves when nothing touches its files any more. */
   async close(): Promise<void> {
     this.#ticker.cancel();
-    if (this.#transfer !== undefined) this.#drop(this.#transfer, "this node ends");
+    if (this.#transfer !== undefined) this.#interrupt(this.#transfer, "this node ends");
     await this.#working;
   }
 
   #onOffer(from: string, offer: CheckpointOffer): void {
-    const { clock, logger } = this.#options;
-    const nowMs = clock.monotonicMs();
+    const nowMs = this.#options.clock.monotonicMs();
     const current = this.#transfer;
     if (current?.from === from && current.offer.id === offer.id) return;
     if (current !== undefined) {
       const isStale = offer.epoch > current.offer.epoch || nowMs - current.heardMs >= RETRY_MS * 2;
       if (current.phase !== "transferring" || !isStale) return;
-      this.#drop(current, "another one is offered");
+      this.#interrupt(current, "another one is offered");
     }
     // The last transfer may still be syncing a file.
-    if (this.#workCount > 0) return;
+    if (this.#workCount > 0 || this.#isDropping) return;
     if (!this.#isNeeded(offer)) {
       this.#sendEnd(from, offer.id, "unneeded");
       return;
     }
-    const problem = this.#problemOf(offer);
-    if (problem !== undefined) {
-      logger.warn({ node: from, bytes: offer.bytes }, `a checkpoint is not taken: ${problem}`);
-      this.#sendEnd(from, offer.id, "failed");
-      return;
-    }
-    this.#begin(from, offer, nowMs);
+    this.refusal = undefined;
+    const refusal = this.#refusalOf(offer);
+    if (refusal === undefined) this.#begin(from, offer, nowMs);
+    else if (refusal.reason === "old-copy" && this.#options.mayDropData(offer.epoch))
+      this.#dropData(offer);
+    else this.#refuse(from, offer, refusal);
+  }
+
+  #refuse(from: string, { id, bytes }: CheckpointOffer, refusal: CopyRefusal): void {
+    this.refusal = refusal;
+    const fields = { node: from, bytes, lackingBytes: refusal.lackingBytes };
+    this.#options.logger.warn(fields, `a checkpoint is not taken: ${REFUSALS[refusal.reason]}`);
+    this.#sendEnd(from, id, "failed");
+  }
+
+  /** Empties the store, unless its log is busy. The writer repeats its offer. REQUIRES: #isNeeded(offer). */
+  #dropData({ bytes }: CheckpointOffer): void {
+    const { fileSystem, directory, member, logger, storedBytes } = this.#options;
+    const fields = { bytes, droppedBytes: storedBytes() };
+    const nothing = { install: () => dropData(fileSystem, directory) };
+    this.#isDropping = member()!.install(nothing, () => {
+      this.#isDropping = false;
+      logger.warn(fields, "dropped its outdated data to make room for a checkpoint");
+    });
   }
 
   #begin(from: string, offer: CheckpointOffer, nowMs: number): void {
@@ -146,7 +200,7 @@ export class CheckpointReceiver {
       from,
       offer,
       window,
-      staging: new CheckpointStaging(fileSystem, directory),
+      staging: new CheckpointStaging(fileSystem, directory, `${from}-${epoch}`),
       progress: new TransferProgress(clock, logger, from, "a checkpoint is coming"),
       names: [CHECKPOINT_MANIFEST, CHECKPOINT_LOG],
       areTablesKnown: false,
@@ -163,13 +217,17 @@ export class CheckpointReceiver {
     return this.#options.member()?.needsCheckpoint(epoch, position) === true;
   }
 
-  #problemOf({ seed, bytes }: CheckpointOffer): string | undefined {
-    const { fileSystem, directory, spareDiskBytes } = this.#options;
+  #refusalOf({ seed, bytes }: CheckpointOffer): CopyRefusal | undefined {
+    const { fileSystem, directory, spareDiskBytes, storedBytes } = this.#options;
     const [low, high] = readIdentity(fileSystem, directory).hashSeed;
-    if (seed.low !== low || seed.high !== high) return "its keys are ordered by another hash";
-    if (fileSystem.freeBytes(directory) < bytes + spareDiskBytes())
-      return "there is no room on the disk";
-    return undefined;
+    if (seed.low !== low || seed.high !== high) return { reason: "hash", lackingBytes: 0 };
+    if (this.#leftBytes > 0) this.#leftBytes = measureStaged(fileSystem, directory);
+    const freeBytes = fileSystem.freeBytes(directory);
+    const lackingBytes = bytes + spareDiskBytes() - freeBytes - this.#leftBytes;
+    if (lackingBytes <= 0) return undefined;
+    const ownBytes = Math.min(freeBytes, storedBytes()) < DROP_BYTES_MIN ? 0 : storedBytes();
+    if (lackingBytes <= ownBytes) return { reason: "old-copy", lackingBytes };
+    return { reason: "disk", lackingBytes: lackingBytes - ownBytes };
   }
 
   #ask({ from, offer, window }: Transfer): void {
@@ -185,16 +243,22 @@ export class CheckpointReceiver {
     const name = names[file]!;
     staging.write(name, bytes, offset);
     progress.note(window.doneBytes, offer.bytes);
-    if (window.isFileDone(file)) this.#work(() => this.#finish(transfer, name));
+    if (window.isFileDone(file)) this.#work(() => this.#finish(transfer, file));
     this.#ask(transfer);
   }
 
   /** Syncs a file that is complete. The manifest then tells which tables to fetch. */
-  async #finish(transfer: Transfer, name: string): Promise<void> {
+  async #finish(transfer: Transfer, file: number): Promise<void> {
     const { staging, window, names, offer } = transfer;
+    const name = names[file]!;
     if (this.#transfer !== transfer) return;
     await staging.finish(name);
     if (this.#transfer !== transfer) return;
+    if (file >= FIRST_TABLE_FILE) {
+      this.#tellHas(transfer, file);
+      await this.#runSteps(transfer, staging.verify(name));
+      if (this.#transfer !== transfer) return;
+    }
     transfer.finished++;
     if (name === CHECKPOINT_MANIFEST) {
       const tables = staging.tables();
@@ -202,9 +266,14 @@ export class CheckpointReceiver {
       const isWhole = offer.manifestBytes + offer.logBytes + sum === offer.bytes;
       if (!isWhole || tables.some(({ bytes }) => bytes === 0))
         throw new CorruptionError("not the tables that were announced", { path: name });
+      const kept = staging.keepNamedTables();
+      this.#leftBytes = 0;
       for (const table of tables) {
         names.push(table.name);
-        window.add(table.bytes);
+        window.add(table.bytes, kept.has(table.name));
+        if (!kept.has(table.name)) continue;
+        transfer.finished++;
+        this.#tellHas(transfer, names.length - 1);
       }
       transfer.areTablesKnown = true;
       this.#ask(transfer);
@@ -212,14 +281,28 @@ export class CheckpointReceiver {
     if (transfer.areTablesKnown && transfer.finished === names.length) await this.#verify(transfer);
   }
 
-  async #verify(transfer: Transfer): Promise<void> {
-    const { clock, logger } = this.#options;
-    const { staging, offer, progress } = transfer;
-    transfer.phase = "verifying";
-    for (const _ of staging.complete(offer)) {
-      await new Promise<void>((resolve) => clock.immediate(resolve));
+  #tellHas({ from, offer, window }: Transfer, file: number): void {
+    const offset = window.sizeOf(file);
+    this.#options.send(
+      from,
+      encodeCheckpoint({ type: "fetch", id: offer.id, file, offset, length: 1 }),
+    );
+  }
+
+  /** Stops early if the transfer ends. */
+  async #runSteps(transfer: Transfer, steps: Iterable<void>): Promise<void> {
+    for (const _ of steps) {
+      await new Promise<void>((resolve) => this.#options.clock.immediate(resolve));
       if (this.#transfer !== transfer) return;
     }
+  }
+
+  async #verify(transfer: Transfer): Promise<void> {
+    const { logger } = this.#options;
+    const { staging, offer, progress } = transfer;
+    transfer.phase = "verifying";
+    await this.#runSteps(transfer, staging.complete(offer));
+    if (this.#transfer !== transfer) return;
     const { elapsedMs } = progress;
     logger.info({ node: transfer.from, bytes: offer.bytes, elapsedMs }, "a checkpoint is complete");
     transfer.phase = "ready";
@@ -245,13 +328,16 @@ export class CheckpointReceiver {
 
   #tick(): void {
     const transfer = this.#transfer;
-    if (transfer === undefined) return;
     try {
+      if (transfer === undefined) {
+        this.#forgetIfCaughtUp();
+        return;
+      }
       if (transfer.phase === "ready") this.#install(transfer);
       const nowMs = this.#options.clock.monotonicMs();
-      if (transfer.phase !== "transferring") this.#tellWaiting(transfer, nowMs);
+      if (transfer.window.isDone) this.#tellWaiting(transfer, nowMs);
       else if (nowMs - transfer.heardMs >= SILENCE_MS)
-        this.#drop(transfer, "the writer sends nothing");
+        this.#interrupt(transfer, "the writer sends nothing");
       else this.#ask(transfer);
     } catch (error) {
       this.#onError(error as Error);
@@ -283,11 +369,30 @@ export class CheckpointReceiver {
     this.#options.send(to, encodeCheckpoint({ type: "end", id, outcome }));
   }
 
+  #forgetIfCaughtUp(): void {
+    if (this.#leftBytes === 0 && this.refusal === undefined) return;
+    const { member, fileSystem, directory } = this.#options;
+    if ((member()?.status().lagMs ?? TICK_MS) >= TICK_MS) return;
+    this.refusal = undefined;
+    this.#leftBytes = 0;
+    discardStaged(fileSystem, directory);
+  }
+
+  #interrupt({ from, staging, phase }: Transfer, reason: string): void {
+    if (phase === "installing") return;
+    this.#leftBytes = this.stagedBytes;
+    this.#transfer = undefined;
+    staging.close();
+    const fields = { node: from, stagedBytes: this.#leftBytes };
+    this.#options.logger.info(fields, `a checkpoint is interrupted: ${reason}`);
+  }
+
   #drop(transfer: Transfer, reason: string): void {
     const { from, staging, phase, progress } = transfer;
     // An installing checkpoint belongs to the log.
     if (phase === "installing") return;
     this.#transfer = undefined;
+    this.#leftBytes = 0;
     staging.discard();
     const { elapsedMs } = progress;
     this.#options.logger.info({ node: from, elapsedMs }, `a checkpoint is dropped: ${reason}`);

@@ -5,16 +5,16 @@
  *              tables and the log after them are kept ─────────────────────────────────────┘
  *
  * The receiver requests each piece and may request only a few at a time, so nothing piles up here. The configured rate
- * holds however fast the receiver is. A receiver that is silent for long is given up. It begins anew with the next offer,
+ * holds however fast the receiver is. A receiver that is silent for long is given up. It continues with the next offer,
  * since the core repeats that the node needs a checkpoint.
  *
- * The log after the checkpoint is kept until the node has it (StoreLog.keepFor).
+ * Each table, and the log after the checkpoint, is kept until the node has it or the disk needs the room (disk-space.ts).
  */
 
 import type { Clock, Timer } from "../../base/clock.ts";
 import { CorruptionError } from "../../base/errors.ts";
 import type { Logger } from "../../base/logger.ts";
-import type { Checkpoint } from "../../store/directory/checkpoint.ts";
+import { type Checkpoint, FIRST_TABLE_FILE } from "../../store/directory/checkpoint.ts";
 import type { SetMember } from "../member/set-member.ts";
 import type { StoreLog } from "../member/store-log.ts";
 import type { TransferStatus } from "../replication-status.ts";
@@ -42,6 +42,8 @@ const BUSY_MS = 20;
 const BURST_MS = 100;
 /** The lowest rate. With a lower one, receivers would give up. */
 const RATE_MIN = 256 * 1024;
+const STARTS_AGAIN =
+  "a copy starts again: there was no room for all that was written meanwhile. If this repeats, raise cluster-checkpoint-rate or free some disk space";
 
 export type CheckpointLog = Pick<StoreLog, "checkpoint" | "keepFor">;
 
@@ -76,6 +78,14 @@ interface Transfer {
   readonly queue: CheckpointFetch[];
   isReading: boolean;
   sentBytes: number;
+  /** When the first piece was requested, and the mean rate from then until the latest one. */
+  beganMs: number | undefined;
+  bytesPerSecond: number;
+  /** Bytes that the node has of each file, and their sum. */
+  readonly fileBytes: Map<number, number>;
+  doneBytes: number;
+  /** The numbers of the tables that the node has. Their files may be gone. */
+  readonly released: Set<number>;
   /** The next piece is not sent before this time. */
   nextMs: number;
   /** When the receiver last sent a message or made progress. */
@@ -89,6 +99,11 @@ interface Transfer {
 }
 
 export class CheckpointSender {
+  /** Checkpoints that a node has begun to fetch, and those of them that this node had no room for. */
+  begunCount = 0;
+  restartCount = 0;
+  /** The node that has refused or failed its last checkpoint. */
+  refusedBy: string | undefined = undefined;
   readonly #options: CheckpointSenderOptions;
   readonly #ticker: Timer;
   #transfer: Transfer | undefined = undefined;
@@ -105,13 +120,12 @@ export class CheckpointSender {
   get status(): TransferStatus | undefined {
     const transfer = this.#transfer;
     if (transfer === undefined) return undefined;
-    const { to, sentBytes, checkpoint, isInstalled } = transfer;
+    const { to, doneBytes, bytesPerSecond, checkpoint, isInstalled } = transfer;
     const totalBytes = checkpoint?.bytes ?? 0;
     const during = checkpoint === undefined ? "preparing" : "transferring";
     const phase = isInstalled ? "catching-up" : during;
     const heardMsAgo = this.#options.clock.monotonicMs() - transfer.heardMs;
-    const doneBytes = Math.min(sentBytes, totalBytes);
-    return { nodeId: to, phase, doneBytes, totalBytes, heardMsAgo };
+    return { nodeId: to, phase, doneBytes, totalBytes, bytesPerSecond, heardMsAgo };
   }
 
   /** Sends `node` a checkpoint, unless a transfer is under way. The core repeats the call, so nothing is queued. */
@@ -122,7 +136,7 @@ export class CheckpointSender {
     if (transfer !== undefined) {
       if (transfer.to !== node || !transfer.isInstalled) return;
       if (nowMs - transfer.heardMs < SETTLE_MS) return;
-      this.#end("the log that the node needs next is gone again");
+      this.#giveWay(transfer);
     }
     const { clock, logger, newId } = this.#options;
     const next: Transfer = {
@@ -134,6 +148,11 @@ export class CheckpointSender {
       queue: [],
       isReading: false,
       sentBytes: 0,
+      beganMs: undefined,
+      bytesPerSecond: 0,
+      fileBytes: new Map(),
+      doneBytes: 0,
+      released: new Set(),
       nextMs: nowMs,
       heardMs: nowMs,
       matched: 0,
@@ -172,7 +191,7 @@ export class CheckpointSender {
   async #capture(transfer: Transfer): Promise<void> {
     const { log, logger } = this.#options;
     if (this.#transfer !== transfer) return;
-    const checkpoint = await log.checkpoint();
+    const checkpoint = await log.checkpoint(() => this.#giveWay(transfer));
     if (this.#transfer !== transfer) {
       checkpoint?.release();
       log.keepFor(undefined);
@@ -186,6 +205,13 @@ export class CheckpointSender {
     const { bytes, last, files } = checkpoint;
     logger.info({ node: transfer.to, bytes, files: files.length, last }, "offering a checkpoint");
     this.#sendOffer(transfer, checkpoint);
+  }
+
+  #giveWay(transfer: Transfer): void {
+    if (this.#transfer !== transfer) return;
+    this.restartCount++;
+    this.#options.logger.warn({ node: transfer.to }, STARTS_AGAIN);
+    this.#end("its log or its tables had to give way");
   }
 
   #sendOffer({ to, id }: Transfer, checkpoint: Checkpoint): void {
@@ -209,7 +235,17 @@ export class CheckpointSender {
   #onFetch(transfer: Transfer, fetch: CheckpointFetch): void {
     const { file, offset, length } = fetch;
     const bytes = transfer.checkpoint?.files[file]?.bytes ?? 0;
+    if (file >= FIRST_TABLE_FILE && bytes > 0 && offset === bytes) {
+      transfer.released.add(file);
+      transfer.checkpoint!.releaseFile(file);
+      noteReached(transfer, file, bytes);
+    }
     if (offset + length > bytes) return;
+    if (transfer.beganMs === undefined) {
+      transfer.beganMs = transfer.heardMs;
+      this.begunCount++;
+      if (this.refusedBy === transfer.to) this.refusedBy = undefined;
+    }
     const isQueued = transfer.queue.some((each) => each.file === file && each.offset === offset);
     if (isQueued || transfer.queue.length >= QUEUE_MAX) return;
     transfer.queue.push(fetch);
@@ -219,6 +255,7 @@ export class CheckpointSender {
   #onEnd(transfer: Transfer, outcome: CheckpointOutcome): void {
     const { logger, log } = this.#options;
     const checkpoint = transfer.checkpoint;
+    if (outcome === "failed") this.refusedBy = transfer.to;
     if (outcome !== "installed" || checkpoint === undefined) {
       this.#end(`the node says: ${outcome}`);
       return;
@@ -236,7 +273,8 @@ export class CheckpointSender {
   #pump(): void {
     const transfer = this.#transfer;
     if (transfer === undefined || transfer.isReading || this.#pumpTimer !== undefined) return;
-    const { checkpoint, queue } = transfer;
+    const { checkpoint, queue, released } = transfer;
+    while (queue.length > 0 && released.has(queue[0]!.file)) queue.shift();
     if (checkpoint === undefined || queue.length === 0) return;
     const { clock } = this.#options;
     const waitMs = transfer.nextMs - clock.monotonicMs();
@@ -273,10 +311,13 @@ export class CheckpointSender {
     if (send(transfer.to, encodeCheckpoint(chunk), give)) {
       transfer.queue.shift();
       transfer.sentBytes += length;
+      transfer.bytesPerSecond =
+        (1000 * transfer.sentBytes) / Math.max(1, nowMs - transfer.beganMs!);
+      noteReached(transfer, file, offset + length);
       const rate = bytesPerSecond();
       const takesMs = rate === 0 ? 0 : (length / Math.max(rate, RATE_MIN)) * 1000;
       transfer.nextMs = Math.max(transfer.nextMs, nowMs - BURST_MS) + takesMs;
-      transfer.progress.note(transfer.sentBytes, transfer.checkpoint!.bytes);
+      transfer.progress.note(transfer.doneBytes, transfer.checkpoint!.bytes);
     } else {
       give();
       transfer.nextMs = nowMs + BUSY_MS;
@@ -330,4 +371,11 @@ export class CheckpointSender {
     if (this.#transfer !== undefined) this.#end(error.message);
     if (!(error instanceof CorruptionError)) this.#options.onFatal(error);
   }
+}
+
+function noteReached(transfer: Transfer, file: number, end: number): void {
+  const before = transfer.fileBytes.get(file) ?? 0;
+  if (end <= before) return;
+  transfer.fileBytes.set(file, end);
+  transfer.doneBytes += end - before;
 }

@@ -1,4 +1,5 @@
 /** Both sides of checkpoints at one node. It passes messages between them and the peer port. */
+
 import type { Clock } from "../../base/clock.ts";
 import type { FileSystem } from "../../base/disk/file-system.ts";
 import type { Logger } from "../../base/logger.ts";
@@ -8,6 +9,7 @@ import type { CheckpointStatus } from "../replication-status.ts";
 import { CHUNK_BYTES, decodeCheckpoint } from "./checkpoint-codec.ts";
 import { CheckpointReceiver } from "./checkpoint-receiver.ts";
 import { type CheckpointLog, CheckpointSender } from "./checkpoint-sender.ts";
+import { Healing, type HealingOptions } from "./healing.ts";
 
 const ID_BYTES = 6;
 
@@ -32,7 +34,7 @@ export interface CheckpointsOptions {
   readonly directory: string;
   readonly clock: Clock;
   readonly logger: Logger;
-  readonly log: CheckpointLog;
+  readonly log: CheckpointLog & { readonly storedBytes: number };
   readonly peers: BulkPort;
   readonly gate: Pick<FormatGate, "maySendTo">;
   readonly pace: CheckpointPace;
@@ -40,6 +42,8 @@ export interface CheckpointsOptions {
   spareDiskBytes(): number;
   /** Undefined until this node has found its replica set. */
   member(): SetMember | undefined;
+  /** Returns true if the node's data may go before the checkpoint of the writer of `epoch` has come. */
+  mayDropData(epoch: number): boolean;
   random(bytes: number): Uint8Array;
   onFatal(error: Error): void;
 }
@@ -48,6 +52,7 @@ export class Checkpoints {
   readonly #logger: Logger;
   readonly #sender: CheckpointSender;
   readonly #receiver: CheckpointReceiver;
+  #healing: Healing | undefined = undefined;
 
   constructor(options: CheckpointsOptions) {
     const { fileSystem, directory, clock, logger, log, peers, pace, random } = options;
@@ -66,13 +71,24 @@ export class Checkpoints {
       fileSystem,
       directory,
       chunkBytes: pace.chunkBytes ?? CHUNK_BYTES,
+      storedBytes: () => log.storedBytes,
+      mayDropData: (epoch) => options.mayDropData(epoch),
       spareDiskBytes: () => options.spareDiskBytes(),
       send: (to, parts) => void peers.sendBulk(to, parts, () => undefined),
     });
   }
 
   get status(): CheckpointStatus {
-    return { sending: this.#sender.status, receiving: this.#receiver.status };
+    const { status: sending, begunCount, restartCount } = this.#sender;
+    const { status: receiving, refusal, stagedBytes } = this.#receiver;
+    const healing = this.#healing?.status;
+    return { sending, receiving, healing, refusal, stagedBytes, begunCount, restartCount };
+  }
+
+  /** Watches the set's members until this node is the writer no more. */
+  serve(options: Omit<HealingOptions, "sender">): Healing {
+    this.#healing = new Healing({ ...options, sender: this.#sender });
+    return this.#healing;
   }
 
   /** Offers `node` a checkpoint. Repeated calls do no harm. */
@@ -93,11 +109,14 @@ export class Checkpoints {
 
   /** Ends the transfer from here. Resolves when it no longer uses the store. */
   leaveStore(): Promise<void> {
+    this.#healing?.stop();
+    this.#healing = undefined;
     return this.#sender.stop();
   }
 
   /** Sends no more checkpoints. Called before the member stops. */
   closeSender(): Promise<void> {
+    this.#healing?.stop();
     return this.#sender.close();
   }
 

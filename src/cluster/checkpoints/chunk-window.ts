@@ -43,15 +43,25 @@ export class ChunkWindow {
   }
 
   /** Adds a file. REQUIRES: it is not empty. */
-  add(bytes: number): void {
+  add(bytes: number, isHere = false): void {
     assert(bytes > 0, "a file without content");
     this.#sizes.push(bytes);
-    this.#missing.push(bytes);
+    this.#missing.push(isHere ? 0 : bytes);
+    if (isHere) this.doneBytes += bytes;
+    this.#skipDone();
+  }
+
+  #skipDone(): void {
+    while (this.isFileDone(this.#file)) this.#file++;
   }
 
   /** True if all files have arrived completely. */
   get isDone(): boolean {
     return this.#asked.length === 0 && this.#file === this.#sizes.length;
+  }
+
+  sizeOf(file: number): number {
+    return this.#sizes[file]!;
   }
 
   isFileDone(file: number): boolean {
@@ -93,6 +103,7 @@ export class ChunkWindow {
     if (this.#offset === this.#sizes[file]) {
       this.#file++;
       this.#offset = 0;
+      this.#skipDone();
     }
     return { file, offset, length };
   }

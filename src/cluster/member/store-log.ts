@@ -14,6 +14,7 @@ import { takeCopy } from "../../base/memory/loans.ts";
 import type { Checkpoint } from "../../store/directory/checkpoint.ts";
 import { ReplicatedStore, type ReplicatedStoreOptions } from "../../store/replicated-store.ts";
 import type { Store } from "../../store/store.ts";
+import type { LogKeeper, Retention } from "../../wal/log-files.ts";
 import type {
   InstallableCheckpoint,
   LogEvents,
@@ -21,6 +22,9 @@ import type {
   ReplicatedLog,
   WholeFrames,
 } from "./replicated-log.ts";
+
+/** A copy keeps so many files of log, or its own size if that is more. Each stays open, and a start reads them. */
+const COPY_FILES = 256;
 
 export type StoreLogOptions = Omit<ReplicatedStoreOptions, "replicator">;
 
@@ -39,8 +43,9 @@ export class StoreLog implements ReplicatedLog {
   readonly #isSynced: boolean;
   readonly #listener: Listener;
   #retainFrom = 0;
-  /** Frames kept for one node that gets a checkpoint. */
-  #kept = { first: Number.POSITIVE_INFINITY, bytes: 0 };
+  /** The checkpoint that a node is fetching. */
+  #copy: { readonly last: number; onLost(): void } | undefined = undefined;
+  #copyBytes = 0;
   /** The first frame that is kept since slots move to another replica set. */
   #heldFrom = Number.POSITIVE_INFINITY;
   #isLetGo = false;
@@ -121,8 +126,12 @@ export class StoreLog implements ReplicatedLog {
     // A node that only claimed the role has made no data that readers could have seen, so its store need not be opened
     // again.
     if (this.store.replica === undefined) {
+      const { firstRetained } = this.standing;
       await this.#replicated.stepDown(commit);
       this.#adoptStore();
+      // A store that opens on a short disk deletes log.
+      const first = this.standing.firstRetained;
+      if (first > firstRetained) this.#listener.events?.onDeleted(first);
     }
     if (last < this.standing.last) await this.truncateAfter(last);
     // Frames that the other members have committed may not be synced here yet.
@@ -140,26 +149,50 @@ export class StoreLog implements ReplicatedLog {
 
   /**
    * Makes a checkpoint from which another node can begin, and keeps the log after it for that node. Returns undefined if
-   * none can be made now.
+   * none can be made now. `onLost` is called if the disk has no more room for its tables or for that log.
    */
-  async checkpoint(): Promise<Checkpoint | undefined> {
-    this.keepFor(this.#replicated.log.firstIndex, 0);
+  async checkpoint(onLost: () => void): Promise<Checkpoint | undefined> {
+    this.keepFor(this.#replicated.log.firstIndex);
     const checkpoint = await this.#replicated.checkpoint();
-    if (checkpoint === undefined) this.keepFor(undefined);
-    else this.keepFor(checkpoint.last, checkpoint.bytes);
+    this.#copyBytes = checkpoint?.bytes ?? 0;
+    this.keepFor(checkpoint?.last);
+    if (checkpoint === undefined) return undefined;
+    this.#copy = { last: checkpoint.last, onLost };
+    this.store.housekeeping.disk.hold("copy", {
+      get tables() {
+        return checkpoint.heldTables();
+      },
+      onShortOfRoom: onLost,
+    });
     return checkpoint;
   }
 
-  /**
-   * Keeps frames from `first` on for a node that gets a checkpoint, up to `bytes` more than usual (the checkpoint's size):
-   * beyond that, another checkpoint costs less than the log. Undefined ends it.
-   */
-  keepFor(first: number | undefined, bytes = this.#kept.bytes): void {
-    this.#kept = {
-      first: first ?? Number.POSITIVE_INFINITY,
-      bytes: first === undefined ? 0 : bytes,
-    };
-    this.#retain();
+  /** Keeps frames from `first` on for a node that needs no more tables, as far as the disk has room. Undefined ends it. */
+  keepFor(first: number | undefined): void {
+    this.#copy = undefined;
+    this.store.housekeeping.disk.hold("copy", undefined);
+    const { segmentBytes } = this.#replicated.log.active.arena;
+    const bytesMax = this.#retainBytesMax + Math.max(this.#copyBytes, COPY_FILES * segmentBytes);
+    this.#keep("copy", first === undefined ? undefined : { from: first, bytesMax });
+  }
+
+  get copyRoomBytes(): number {
+    return this.store.housekeeping.disk.copyRoomBytes;
+  }
+
+  get writtenBytes(): number {
+    return this.#replicated.log.writtenBytes;
+  }
+
+  /** Bytes of log and tables on the disk. */
+  get storedBytes(): number {
+    const { log, tables } = this.store.statistics;
+    return tables.levels.reduce((sum, { bytes }) => sum + bytes, log.bytes);
+  }
+
+  /** Estimates the size of the frames after `index`. */
+  bytesAfter(index: number): number {
+    return this.store.archive.bytesAfter(index);
   }
 
   closeFrame(): void {
@@ -219,10 +252,13 @@ export class StoreLog implements ReplicatedLog {
   }
 
   #retain(): void {
-    const from = Math.min(this.#retainFrom, this.#kept.first, this.#heldFrom);
-    const bytesMax = this.#retainBytesMax + this.#kept.bytes;
+    const from = Math.min(this.#retainFrom, this.#heldFrom);
+    this.#keep("nodes", { from, bytesMax: this.#retainBytesMax });
+  }
+
+  #keep(keeper: LogKeeper, retention: Retention | undefined): void {
     try {
-      this.#replicated.log.retain({ from, bytesMax });
+      this.#replicated.log.retain(retention, keeper);
     } catch (error) {
       this.#onFatal(error as Error);
     }
@@ -240,9 +276,12 @@ export class StoreLog implements ReplicatedLog {
   #adoptStore(): void {
     const { log } = this.#replicated;
     this.#retainFrom = 0;
-    this.#kept = { first: Number.POSITIVE_INFINITY, bytes: 0 };
+    this.#copy = undefined;
     this.#heldFrom = Number.POSITIVE_INFINITY;
     log.durableEverywhere = 0;
-    log.onDeleted = (first) => this.#listener.events?.onDeleted(first);
+    log.onDeleted = (first) => {
+      this.#listener.events?.onDeleted(first);
+      if (this.#copy !== undefined && first > this.#copy.last + 1) this.#copy.onLost();
+    };
   }
 }

@@ -18,6 +18,7 @@ import type { Logger } from "../../base/logger.ts";
 import type { NodePlace } from "../../base/slots/failure-domains.ts";
 import type { Store } from "../../store/store.ts";
 import { type BulkPort, type CheckpointPace, Checkpoints } from "../checkpoints/checkpoints.ts";
+import { mayDropOldCopy } from "../checkpoints/old-copy.ts";
 import type { Coordinator } from "../coordination/coordinator.ts";
 import {
   type ClusterMode,
@@ -500,9 +501,33 @@ export class ClusterNode {
       directory: options.directory,
       pace: options.checkpoints,
       spareDiskBytes: () => options.store.minFreeDiskBytes(),
+      mayDropData: (epoch) => this.#mayDropData(epoch),
       random: (bytes) => options.random(bytes),
       onFatal: (error) => options.events.onFatal(error),
     });
+  }
+
+  #mayDropData(epoch: number): boolean {
+    const { document, member, topology } = this;
+    if (document === undefined || member === undefined) return false;
+    const { nodeId } = this.identity;
+    const isKnown = this.#options.coordinator.session.state === "connected" && !topology.isLost;
+    const present = isKnown ? topology.value.othersThan(nodeId).map(({ id }) => id) : [];
+    return mayDropOldCopy({ nodeId, epoch, document, present, hearsQuorum: member.hearsQuorum });
+  }
+
+  /** Starts the parts that only a writer runs on its store. */
+  #beginTerm(setId: string, member: SetMember): void {
+    const { clock, replication, archive } = this.#options;
+    const first = this.#document!;
+    this.store.housekeeping.throttle.healing = this.#checkpoints.serve({
+      clock,
+      replication,
+      log: this.#log,
+      member: () => member.status(),
+      document: () => this.#document ?? first,
+    });
+    archive?.serve(this.#termOf(setId, member));
   }
 
   #newNonce(): string {
@@ -570,7 +595,7 @@ export class ClusterNode {
           mover.serve();
           balance.serve();
           this.candidacy.beginTerm(member, epoch);
-          if (!this.#isStopped) archive?.serve(this.#termOf(setId, member));
+          if (!this.#isStopped) this.#beginTerm(setId, member);
           events.onServe(epoch);
         },
         onPause: () => {
@@ -714,6 +739,7 @@ export class ClusterNode {
   async #leaveStore(): Promise<void> {
     const { events, archive } = this.#options;
     archive?.leave();
+    this.store.housekeeping.throttle.healing = undefined;
     await Promise.all([events.onStepDown(), this.#checkpoints.leaveStore()]);
   }
 

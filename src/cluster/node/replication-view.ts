@@ -35,7 +35,7 @@ export interface ReplicationViewOptions {
 
 export type WatchedMember = Pick<
   SetMember,
-  "status" | "isServing" | "hearsWriter" | "countHolders" | "onProgress"
+  "status" | "isServing" | "hearsWriter" | "countHolders" | "onProgress" | "lastIndex"
 >;
 
 export class ReplicationView implements Replication {
@@ -52,6 +52,10 @@ export class ReplicationView implements Replication {
 
   get hearsWriter(): boolean {
     return this.#options.member()?.hearsWriter === true;
+  }
+
+  get isEmpty(): boolean {
+    return this.#options.member()?.lastIndex === 0;
   }
 
   countHolders(index: number): number {

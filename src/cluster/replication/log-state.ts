@@ -110,10 +110,14 @@ export class LogState {
     this.#generation++;
   }
 
-  /** The log goes on behind a checkpoint, whose frames are all committed. */
+  /** The log goes on behind a checkpoint, whose frames are all committed. An empty one makes room for the next (checkpoints/old-copy.ts). */
   installCheckpoint(table: EpochTable): void {
     assert(!this.#isComplete, "a checkpoint that was not begun");
-    assert(table.lastIndex >= this.#commit, "a checkpoint older than what is committed");
+    const isDropped = table.lastIndex === 0;
+    assert(
+      isDropped || table.lastIndex >= this.#commit,
+      "a checkpoint older than what is committed",
+    );
     this.#table = table;
     this.#durable = table.lastIndex;
     this.#commit = table.lastIndex;

@@ -90,7 +90,8 @@ export class Writer {
   countHolders(index: number, sinceMs: number): number {
     let count = 0;
     for (const peer of this.#peers.values())
-      if (peer.durable >= index && peer.lastHeardMs >= sinceMs) count++;
+      if (peer.durable >= index && peer.lastHeardMs >= sinceMs && peer.state !== "checkpoint")
+        count++;
     return count;
   }
 

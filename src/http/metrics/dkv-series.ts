@@ -2,6 +2,7 @@
 
 import type { TlsCredentials } from "../../base/net/tls-credentials.ts";
 import { countAtRisk, DOMAIN_KINDS } from "../../base/slots/failure-domains.ts";
+import type { HealingReport } from "../../base/slots/healing-report.ts";
 import type { TransferStatus } from "../../cluster/replication-status.ts";
 import { DKV_VERSION } from "../../commands/shared/version.ts";
 import {
@@ -26,6 +27,15 @@ const MEMORY_PARTS = [
   "held_by_replies",
   "loose",
 ];
+const DISK_PARTS = [
+  "tables",
+  "log",
+  "incoming",
+  "for_nodes",
+  "for_backup",
+  "for_export",
+  "for_copy",
+];
 const LEVELS_MAX = 16;
 
 export function registerDkvSeries(registrar: SeriesRegistrar): void {
@@ -42,6 +52,12 @@ export function registerDkvSeries(registrar: SeriesRegistrar): void {
       value: scrape.number(`memory_${part}`) ?? 0,
     })),
   );
+  gauge("dkv_disk_bytes", "Disk space by its use.", ["part"], (scrape) =>
+    DISK_PARTS.map((part) => ({
+      labels: { part },
+      value: scrape.number(`disk_${part}_bytes`) ?? 0,
+    })),
+  );
   registrar.counter(
     "dkv_event_loop_stalled_seconds_total",
     "Time in stalls of the event loop, by their main cause.",
@@ -54,6 +70,7 @@ export function registerDkvSeries(registrar: SeriesRegistrar): void {
   );
   registerLevels(registrar);
   registerReplication(registrar);
+  registerHealing(registrar);
   registerRisks(registrar);
 }
 
@@ -113,6 +130,29 @@ function ofReplicas(read: (lastIndex: number, durable: number, heardMsAgo: numbe
       value: read(lastIndex, durable, heardMsAgo),
     }));
   };
+}
+
+function registerHealing({ gauge }: SeriesRegistrar): void {
+  const add = (name: string, help: string, read: (healing: HealingReport) => number) =>
+    gauge(name, help, ["reason"], ({ replication }) => {
+      const healing = replication?.checkpoints.healing;
+      return healing ? [{ labels: { reason: healing.reason }, value: read(healing) }] : [];
+    });
+  add(
+    "dkv_replication_members_lacking",
+    "Members that the writer's replica set lacks.",
+    ({ lackingCount }) => lackingCount,
+  );
+  add(
+    "dkv_replication_healing_ratio",
+    "Share of its copy, or of the log after it, that the next member has.",
+    ({ doneBytes, totalBytes }) => doneBytes / Math.max(1, totalBytes),
+  );
+  add(
+    "dkv_replication_healing_eta_seconds",
+    "Time until the next member has its copy, or the log after it; -1 if not known.",
+    ({ secondsLeft }) => secondsLeft ?? -1,
+  );
 }
 
 function registerRisks({ gauge }: SeriesRegistrar): void {

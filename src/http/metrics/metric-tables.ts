@@ -156,6 +156,8 @@ export const DKV_GAUGES: readonly FieldMetric[] = table(`
   data_bytes                       dkv_data_bytes
   data_limit_bytes                 dkv_data_limit_bytes
   log_segments                     dkv_log_segments
+  disk_free_bytes                  dkv_disk_free_bytes
+  disk_free_min_bytes              dkv_disk_free_min_bytes
   log_bytes                        dkv_log_bytes
   log_last_fsync_usec              dkv_log_last_fsync_seconds   1e-6
   log_last_fsync_ms_ago            dkv_log_last_fsync_age_seconds 1e-3
@@ -202,6 +204,7 @@ export const DKV_COUNTERS: readonly FieldMetric[] = table(`
   compaction_bytes_read            dkv_lsm_compaction_read_bytes_total
   compaction_bytes_written         dkv_lsm_compaction_written_bytes_total
   write_stalls                     dkv_write_stalls_total
+  cluster_copy_restarts            dkv_replication_copy_restarts_total
   log_bytes_written                dkv_log_written_bytes_total
   log_fsyncs                       dkv_log_fsyncs_total
   block_cache_hits                 dkv_block_cache_hits_total

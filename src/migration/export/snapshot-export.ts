@@ -116,13 +116,14 @@ class SnapshotExport {
   readonly #receiver: RdbReceiver;
   readonly #ticker: { cancel(): void };
   #child: Child | undefined = undefined;
+  #hasGivenWay = false;
 
   constructor(parts: SnapshotExportParts, server: ServerContext, receiver: RdbReceiver) {
     this.#parts = parts;
     this.#server = server;
     this.#receiver = receiver;
     this.#ticker = parts.clock.every(WANTED_POLL_MS, () => {
-      if (!receiver.isWanted) this.#child?.kill();
+      if (!receiver.isWanted || this.#hasGivenWay) this.#child?.kill();
     });
   }
 
@@ -139,6 +140,10 @@ class SnapshotExport {
       checkWanted(this.#receiver);
     }
     const { isSuccess, errors } = await child.ended;
+    if (!isSuccess && this.#hasGivenWay)
+      throw new ExportError(
+        "writes need the disk space that the export holds: free some space, or try again while less is written",
+      );
     if (!isSuccess) throw new ExportError(errors || "the child process has failed");
     for (const line of errors.split("\n")) if (line !== "") this.#parts.logger.warn({}, line);
     await this.#receiver.finish();
@@ -146,6 +151,7 @@ class SnapshotExport {
 
   /** Resolves when the child has ended. */
   async end(): Promise<void> {
+    this.#server.store.housekeeping.disk.hold("export", undefined);
     this.#ticker.cancel();
     this.#child?.kill();
     await this.#child?.ended;
@@ -177,6 +183,10 @@ class SnapshotExport {
       if (!(await waitWhileWanted(clock, this.#receiver, isReady, CATCH_UP_MS_MAX)))
         throw new ExportError("this node is behind its writer, or busy: try again");
     } while (!isReady());
+    server.store.housekeeping.disk.holdSnapshot(() => {
+      this.#hasGivenWay = true;
+      this.#child?.kill();
+    });
     await writeSnapshot(server.store.snapshotFiles(), {
       fileSystem,
       from: directory,

@@ -177,7 +177,7 @@ export class ReplicaReads {
     if (set === undefined || set !== this.#node.topology.value.ownerOf(slot)) return false;
     if (!hasChosenReplica(client)) return false;
     if (this.#modeOf(client) === "stale" || this.#questions?.isWriterOld === true)
-      return this.#node.replication.hearsWriter || this.#config.get("replica-serve-stale-data");
+      return this.#node.replication.hearsWriter || this.#servesUnheard;
     const { question, inputEnd = 0 } = client.routing!.confirmation ?? {};
     if (question?.state !== "confirmed" || client.parsedEnd > inputEnd) return false;
     return question.topology!.ownerOf(slot)?.id === set.id;
@@ -222,13 +222,18 @@ export class ReplicaReads {
     if (!followsNode) return "confirmed";
     const config = this.#config;
     if (config.get("replica-reads") === "stale") return "stale";
-    const isLenient = config.get("replica-serve-stale-data") && !config.isSet("replica-reads");
+    const isLenient = this.#servesUnheard && !config.isSet("replica-reads");
     return isLenient && !this.#node.replication.hearsWriter ? "stale" : "confirmed";
+  }
+
+  /** An empty node has no stale data: it would report every key as missing. */
+  get #servesUnheard(): boolean {
+    return this.#config.get("replica-serve-stale-data") && this.#node.replication.isEmpty !== true;
   }
 
   /** Whether stale reads are served now. */
   get #isFresh(): boolean {
-    if (this.#config.get("replica-serve-stale-data")) return true;
+    if (this.#servesUnheard) return true;
     return this.#node.replication.hearsWriter && !this.#redirects.isWriterSought;
   }
 

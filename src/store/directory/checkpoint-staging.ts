@@ -6,10 +6,13 @@
  *
  *     {"format":1,"files":["tables/CURRENT",…],"checksum":"<XXH64 of the text of files, 16 hex digits>"}
  *
- * The rename that makes INSTALL is the one switch. Before it the directory is what it was, and whatever is staged is
- * dropped at the next start. Behind it the directory is the checkpoint: the files are moved to their places, all others of
+ * The rename that makes INSTALL is the one switch. Before it the directory is what it was.
+ * After it the directory is the checkpoint: the files are moved to their places, all others of
  * log and tables go, and INSTALL last. A start goes on with that wherever it was interrupted: a name that is not staged
- * any more has been moved.
+ * any more has been moved. An INSTALL without files empties the directory.
+ *
+ * Staged tables outlast an interruption, even a crash: the next checkpoint may have them, too. A file has the suffix ".part"
+ * until it is whole and synced. The empty file FROM-<source> says in which writer's term the tables got their names.
  */
 
 import { z } from "zod";
@@ -22,6 +25,7 @@ import { BlockCache } from "../../lsm/table/block-cache.ts";
 import { OpenFiles } from "../../lsm/table/open-files.ts";
 import { PATIENT_PACE } from "../../lsm/table/read-pace.ts";
 import { plainBytesOf } from "../../lsm/table/table-format.ts";
+import { tableIdOf } from "../../lsm/table/table-writer.ts";
 import { openNamedTable } from "../../lsm/versions/table-store.ts";
 import { EpochRuns } from "../../wal/epoch-runs.ts";
 import {
@@ -44,6 +48,8 @@ import {
 
 export const STAGING = "checkpoint";
 export const INSTALLATION = "INSTALL";
+const SOURCE = "FROM-";
+const PARTIAL = ".part";
 const FORMAT = 1;
 const TABLES = "tables";
 const LOG = "wal";
@@ -61,19 +67,50 @@ export class CheckpointStaging {
   readonly #directory: string;
   readonly #staging: string;
   readonly #open = new Map<string, File>();
+  readonly #verified = new Set<string>();
+  #tables: ReadonlyMap<string, TableMeta> = new Map();
+  #isClosed = false;
 
-  /** Begins with nothing. */
-  constructor(fileSystem: FileSystem, directory: string) {
+  /** Begins with the tables that have come from the same `source`. REQUIRES: a source never gives one name to two tables. */
+  constructor(fileSystem: FileSystem, directory: string, source?: string) {
     this.#fileSystem = fileSystem;
     this.#directory = directory;
     this.#staging = `${directory}/${STAGING}`;
+    const marker = `${this.#staging}/${SOURCE}${source}`;
+    if (fileSystem.exists(marker)) {
+      this.#removeIf((name) => tableIdOf(name) === undefined && !name.startsWith(SOURCE));
+      return;
+    }
     discardStaged(fileSystem, directory);
+    if (source === undefined) return;
+    // No table of another source may return under the new marker.
+    fileSystem.syncDirectory(this.#staging);
+    fileSystem.open(marker, "create").close();
+  }
+
+  /** Removes the staged tables that the manifest does not name, and returns the names of the others. Throws CorruptionError. */
+  keepNamedTables(): Set<string> {
+    const tables = this.#manifest().levels.flat();
+    this.#tables = new Map(tables.map((table) => [tableName(table), table]));
+    this.#removeIf((name) => tableIdOf(name) !== undefined && !this.#tables.has(name));
+    return new Set(this.#fileSystem.list(this.#staging).filter((name) => this.#tables.has(name)));
+  }
+
+  /** Does the part of complete() for one finished table, while its bytes are still cached. REQUIRES: keepNamedTables(). */
+  *verify(name: string): Generator<void> {
+    yield* this.#checkTable(this.#tables.get(name)!);
+    this.#verified.add(name);
+  }
+
+  #removeIf(isUnwanted: (name: string) => boolean): void {
+    for (const name of this.#fileSystem.list(this.#staging).filter(isUnwanted))
+      this.#fileSystem.remove(`${this.#staging}/${name}`);
   }
 
   write(name: string, bytes: Uint8Array, position: number): void {
     let file = this.#open.get(name);
     if (file === undefined) {
-      file = this.#fileSystem.open(`${this.#staging}/${name}`, "create");
+      file = this.#fileSystem.open(`${this.#staging}/${name}${PARTIAL}`, "create");
       this.#open.set(name, file);
     }
     file.write(bytes, position);
@@ -86,6 +123,8 @@ export class CheckpointStaging {
     this.#open.delete(name);
     await file.syncAsync();
     file.close();
+    const path = `${this.#staging}/${name}`;
+    if (!this.#isClosed) this.#fileSystem.rename(`${path}${PARTIAL}`, path);
   }
 
   /** What is to come behind the manifest. Throws CorruptionError. */
@@ -101,8 +140,9 @@ export class CheckpointStaging {
     const state = this.#manifest();
     if (!isCheckpoint(state)) throw this.#damage(CHECKPOINT_MANIFEST, "a deletion is ahead");
     this.#checkLog(state, facts);
-    const tables = state.levels.flat();
+    const tables = state.levels.flat().filter((table) => !this.#verified.has(tableName(table)));
     for (const table of tables) yield* this.#checkTable(table);
+    this.#removeIf((name) => name.startsWith(SOURCE));
     this.#writeNow(CURRENT, Buffer.from(`${CHECKPOINT_MANIFEST}\n`));
     new EpochRuns(facts.runs).keepBefore(this.#fileSystem, this.#staging, facts.last);
     this.#fileSystem.syncDirectory(this.#staging);
@@ -114,21 +154,19 @@ export class CheckpointStaging {
     tables.add(CURRENT).add(CHECKPOINT_MANIFEST);
     const names = this.#fileSystem.list(this.#staging);
     const files = names.map((name) => `${tables.has(name) ? TABLES : LOG}/${name}`);
-    const text = JSON.stringify({ format: FORMAT, files, checksum: checksumOf(files) });
-    const path = `${this.#directory}/${INSTALLATION}`;
-    const file = this.#fileSystem.open(`${path}.new`, "create");
-    file.write(Buffer.from(`${text}\n`), 0);
-    file.sync();
-    file.close();
-    this.#fileSystem.rename(`${path}.new`, path);
-    this.#fileSystem.syncDirectory(this.#directory);
-    finishInstallation(this.#fileSystem, this.#directory);
+    switchTo(this.#fileSystem, this.#directory, files);
+  }
+
+  /** Ends the work, and leaves the finished tables for the next checkpoint. */
+  close(): void {
+    this.#isClosed = true;
+    for (const file of this.#open.values()) file.close();
+    this.#open.clear();
   }
 
   /** Gives up. */
   discard(): void {
-    for (const file of this.#open.values()) file.close();
-    this.#open.clear();
+    this.close();
     discardStaged(this.#fileSystem, this.#directory);
   }
 
@@ -207,6 +245,40 @@ export class CheckpointStaging {
   #damage(name: string, message: string): CorruptionError {
     return new CorruptionError(message, { path: `${this.#staging}/${name}` });
   }
+}
+
+function switchTo(fileSystem: FileSystem, directory: string, files: readonly string[]): void {
+  const text = JSON.stringify({ format: FORMAT, files, checksum: checksumOf(files) });
+  const path = `${directory}/${INSTALLATION}`;
+  const file = fileSystem.open(`${path}.new`, "create");
+  file.write(Buffer.from(`${text}\n`), 0);
+  file.sync();
+  file.close();
+  fileSystem.rename(`${path}.new`, path);
+  fileSystem.syncDirectory(directory);
+  finishInstallation(fileSystem, directory);
+}
+
+/** Removes log and tables; a crash leaves all of them or none. REQUIRES: nothing uses them. */
+export function dropData(fileSystem: FileSystem, directory: string): void {
+  switchTo(fileSystem, directory, []);
+}
+
+export function measureStaged(fileSystem: FileSystem, directory: string): number {
+  let bytes = 0;
+  for (const name of fileSystem.list(`${directory}/${STAGING}`)) {
+    const file = fileSystem.open(`${directory}/${STAGING}/${name}`, "read");
+    bytes += file.size();
+    file.close();
+  }
+  return bytes;
+}
+
+/** Returns true if a later checkpoint could use the staged files. */
+export function canContinueStaged(fileSystem: FileSystem, directory: string): boolean {
+  const staging = `${directory}/${STAGING}`;
+  fileSystem.makeDirectory(staging);
+  return fileSystem.list(staging).some((name) => name.startsWith(SOURCE));
 }
 
 /** Drops what is staged. REQUIRES: INSTALL is not there. */

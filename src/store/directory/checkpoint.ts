@@ -41,6 +41,8 @@ import { readIdentity } from "./identity.ts";
 export const CHECKPOINT_SEGMENT = 2;
 export const CHECKPOINT_MANIFEST = manifestName(1);
 export const CHECKPOINT_LOG = segmentFileName(CHECKPOINT_SEGMENT);
+/** The number of the first table among the files. */
+export const FIRST_TABLE_FILE = 2;
 
 export interface CheckpointFile {
   readonly name: string;
@@ -61,6 +63,10 @@ export interface Checkpoint extends CheckpointFacts {
   readonly bytes: number;
   /** Fills `into` from `offset` of file number `file`. REQUIRES: within that file; before release(). */
   read(file: number, offset: number, into: Uint8Array): Promise<void>;
+  /** The tables that have not been released. */
+  heldTables(): TableMeta[];
+  /** Allows file number `file` to be deleted, if it is a table. */
+  releaseFile(file: number): void;
   /** Allows the tables to be deleted. */
   release(): void;
 }
@@ -88,7 +94,10 @@ export async function captureCheckpoint(
   isWriter: boolean,
 ): Promise<Checkpoint | undefined> {
   const { fileSystem, directory } = options;
-  const { state, release } = lsm.snapshot();
+  const snapshot = lsm.snapshot();
+  const { state } = snapshot;
+  const { release, releaseFile, heldTables } = holdTables(lsm, state.levels.flat());
+  snapshot.release();
   if (!isCheckpoint(state)) {
     release();
     if (isWriter) {
@@ -116,7 +125,7 @@ export async function captureCheckpoint(
     ...checkpointTables(state),
   ];
   return {
-    ...{ seed, last, files, release },
+    ...{ seed, last, files, release, releaseFile, heldTables },
     runs: log.epochRuns.filter(({ first }) => first <= last),
     bytes: files.reduce((sum, { bytes }) => sum + bytes, 0),
     read: async (file, offset, into) => {
@@ -128,6 +137,19 @@ export async function captureCheckpoint(
       assert(offset + into.length <= content.length, "a read behind the end");
       into.set(content.subarray(offset, offset + into.length));
     },
+  };
+}
+
+function holdTables(lsm: StoreParts["lsm"], tables: readonly TableMeta[]) {
+  const releases = new Map(tables.map((table) => [table, lsm.retain(table)]));
+  const releaseTable = (table: TableMeta): void => {
+    releases.get(table)?.();
+    releases.delete(table);
+  };
+  return {
+    heldTables: () => [...releases.keys()],
+    releaseFile: (file: number) => releaseTable(tables[file - FIRST_TABLE_FILE]!),
+    release: () => tables.forEach(releaseTable),
   };
 }
 

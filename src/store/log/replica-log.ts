@@ -29,6 +29,7 @@ import type { AppendEffects, Log } from "../../wal/log.ts";
 import type { Arena, Segment } from "../../wal/segment.ts";
 import type { CommitPipeline, PendingFrame } from "./commit-pipeline.ts";
 import { type Replay, type ReplayedFrame, SLICE_RECORDS } from "./replay.ts";
+import type { Resident } from "./resident.ts";
 import type { Segments } from "./segments.ts";
 
 /** Applied frames are removed from the front of the queue in batches of this size. */
@@ -59,6 +60,8 @@ export class ReplicaLog implements AppendEffects {
   #applied: PendingFrame = { index: 0, segment: 0, end: 0, nextSequence: 0 };
   /** The newest commit that has arrived while the store was held; 0 if none waits. */
   #deferredIndex = 0;
+  /** The last segment of an early flush that has not begun. It takes no more frames. */
+  #ending: Resident | undefined = undefined;
   /** Resolves when the frames that are being indexed in slices are applied; undefined if there are none. */
   indexing: Promise<void> | undefined = undefined;
   /** The clock of the newest applied frame. Keys that have expired by then are absent. */
@@ -118,6 +121,24 @@ export class ReplicaLog implements AppendEffects {
     this.#pipeline = pipeline;
     this.#log!.retain({ from: 0, bytesMax: retainBytesMax });
     pipeline.commitApplied(this.#applied);
+    this.#segments.flushReceived = () => {
+      this.#ending = this.#segments.unflushed.findLast(({ memory }) => memory.recordCount > 0);
+      this.continueFlush();
+    };
+  }
+
+  /** Takes the next step of an early flush. While frames wait for their commit, only a later frame can begin a segment. */
+  continueFlush(): void {
+    const segments = this.#segments;
+    if (this.#ending?.phase === "flushed") this.#ending = undefined;
+    if (this.#ending === undefined || segments.isBusy || segments.isClosing) return;
+    if (this.#pipeline!.hold.isTaken) return;
+    if (this.#ending.phase === "active") {
+      if (this.#next < this.#waiting.length) return;
+      if (this.#unadopted.length > 0) this.#adopt(this.#log!.nextSequence);
+      else if (!segments.roll()) return;
+    }
+    segments.report(segments.flush());
   }
 
   /**
@@ -232,6 +253,7 @@ export class ReplicaLog implements AppendEffects {
   lead(): PendingFrame[] {
     const log = this.#log!;
     this.#pipeline!.hold.revoke?.();
+    this.#ending = undefined;
     const uncommitted = this.#waiting.slice(this.#next).map(pendingOf);
     this.#apply(log.openIndex - 1);
     while (this.#unadopted.length > 0) this.#adopt(log.nextSequence);
@@ -262,6 +284,7 @@ export class ReplicaLog implements AppendEffects {
 
   isFull(segment: Segment): boolean {
     const last = this.#segments.residents.at(-1);
+    if (segment === this.#ending?.segment) return true;
     return last?.segment === segment && last.memory.isFullOfImages(segment.end);
   }
 

@@ -97,6 +97,8 @@ export class Segments {
   stallCount = 0;
   /** Called with each wait of a unit for an arena. */
   onStall: ((wait: Promise<void>) => void) | undefined = undefined;
+  /** Does flushAll() at a replica, whose log may have frames that are not indexed yet. */
+  flushReceived: (() => void) | undefined = undefined;
 
   constructor(parts: SegmentsParts) {
     this.#parts = parts;
@@ -477,9 +479,13 @@ export class Segments {
     );
   }
 
-  /** Starts a flush of everything written so far, unless one runs already. REQUIRES: this node is the writer. */
+  /** Starts a flush of everything written so far, unless one runs already. */
   flushAll(): void {
     if (this.isBusy || this.#isClosing) return;
+    if (this.#pipeline!.isReceiving) {
+      this.flushReceived!();
+      return;
+    }
     this.#pipeline!.endTurn();
     if (this.roll()) this.report(this.flush());
   }

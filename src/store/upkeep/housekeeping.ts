@@ -4,7 +4,7 @@
  *   - removes expired keys (expiry-rounds.ts)
  *   - evicts keys (eviction.ts)
  *   - slows writers down while flushes, merges or eviction are behind (throttle.ts)
- *   - refuses writes while the disk is nearly full
+ *   - takes back disk space that is held for others (disk-space.ts), then refuses writes while the disk is nearly full
  *   - frees space while little is written (tidying.ts)
  *
  * A replica does only the part that needs no frame of its own. The writer removes expired keys for it, and writes a
@@ -17,6 +17,7 @@ import { WorkGroup } from "../../base/scheduler.ts";
 import type { StoreParts } from "../store-parts.ts";
 import type { Values } from "../types/strings/values.ts";
 import { SUSPENDED } from "../units/interrupt.ts";
+import { DiskSpace } from "./disk-space.ts";
 import { DATA_FULL, type EvictingStore, Eviction } from "./eviction.ts";
 import { ExpiryRounds } from "./expiry-rounds.ts";
 import { raiseTableFormat } from "./format-raise.ts";
@@ -43,7 +44,7 @@ const SWEEP_INTERVAL_MS = 100;
 /** What housekeeping asks of the store. */
 interface KeptStore extends RemovingStore, EvictingStore {
   /** Undefined if this node is the writer. */
-  readonly replica: unknown;
+  readonly replica: { continueFlush(): void } | undefined;
   readonly isSuspended: boolean;
   keepsExpired: boolean;
   readonly selectedSlot: number;
@@ -58,6 +59,7 @@ export class Housekeeping {
   readonly #values: Values;
   readonly #remover: KeyRemover;
   readonly #expiry: ExpiryRounds;
+  readonly disk: DiskSpace;
   readonly eviction: Eviction;
   readonly #diskTimer: Timer;
   readonly #sweepTimer: Timer;
@@ -65,7 +67,7 @@ export class Housekeeping {
   #isClosing = false;
   readonly #tidying: Tidying;
   #isDiskShort = false;
-  /** Free space on the disk at the last check, with the log that a backup would give up. */
+  /** Free space on the disk at the last check, with the space that is held for others. */
   freeBytes = 0;
   /** The error reply for writes that add data; undefined if they are accepted. Set whenever one of the next two is. */
   refusal: string | undefined = undefined;
@@ -80,6 +82,7 @@ export class Housekeeping {
     this.#parts = parts;
     this.#store = store;
     this.#values = values;
+    this.disk = new DiskSpace(parts);
     this.#tidying = new Tidying(parts);
     const remover = new KeyRemover(parts, store, () => this.mayExpire);
     this.#remover = remover;
@@ -110,17 +113,20 @@ export class Housekeeping {
   /** Called once a second. */
   maintain(): void {
     const { lsm, log, segments, pipeline } = this.#parts;
-    const space = this.#tidying.look(this.#isDiskShort);
-    const diskBytes = this.freeBytes - this.#parts.options.minFreeDiskBytes();
+    const wanted = this.#tidying.look(this.#isDiskShort);
+    // During a copy, a merge takes space and frees none.
+    const space = this.disk.isCopying && this.refusal === undefined ? "busy" : wanted;
+    const diskBytes = this.disk.unusedBytes - this.#parts.options.minFreeDiskBytes();
     lsm.maintain(space, Math.min(diskBytes, this.eviction.calmBytes));
     this.throttle.look();
     segments.retry();
     this.compaction.tick(this.mayWrite);
     this.eviction.tick();
     this.#evictIfDue();
-    if (this.#store.replica !== undefined) return;
-    this.#report(this.#expiry.sweepTables());
-    if (pipeline.hold.isTaken) return;
+    const { replica } = this.#store;
+    if (replica === undefined) this.#report(this.#expiry.sweepTables());
+    if (pipeline.hold.isTaken || this.#isClosing) return;
+    replica?.continueFlush();
     const { isNearLimit } = this.eviction;
     // Rounds of eviction do this work for a busy cache.
     if (!isNearLimit || space !== "busy") this.#tidying.tidy(space, !isNearLimit);
@@ -150,6 +156,7 @@ export class Housekeeping {
     // Deletions go on, and may fill the disk before the next check by the clock.
     if (this.refusal !== undefined || this.eviction.isFull || this.#areMergesStuck)
       this.checkDisk();
+    else this.disk.onCommitted();
     this.#evictIfDue();
     this.throttle.onCommitted();
   }
@@ -258,11 +265,11 @@ export class Housekeeping {
   /** Decides from the free disk space and the settings whether writes are refused. */
   checkDisk(): void {
     const { lsm, options, segments } = this.#parts;
+    this.disk.look();
+    const { freeBytes, hasGivenWay } = this.disk;
     // Without this, writers would wait forever for a flush that has no room, or level 0 would grow without bound.
-    const isStuck = segments.isDiskFull || this.#areMergesStuck;
-    const unusedBytes = options.fileSystem.freeBytes(options.directory);
+    const isStuck = segments.isDiskFull || (this.#areMergesStuck && !hasGivenWay);
     const minFreeBytes = options.minFreeDiskBytes();
-    const freeBytes = unusedBytes + (this.#parts.backupRoom?.look(unusedBytes, minFreeBytes) ?? 0);
     this.freeBytes = freeBytes;
     this.eviction.configure(freeBytes - minFreeBytes);
     // Evictions need room for their records, too.

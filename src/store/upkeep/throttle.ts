@@ -1,8 +1,9 @@
 /**
- * Slows writers to the lowest of three rates, and reports when and why it does:
+ * Slows writers to the lowest of four rates, and reports when and why it does:
  *
  *   - the rate that merges sustain (merge-pace.ts)
  *   - the rate at which the free arenas last until the flush ends (log/flush-pace.ts)
+ *   - the rate at which a replica set gets its lacking member (cluster/checkpoints/healing.ts)
  *   - the rate that eviction allows. Only this one reaches 0, when the data is at its limit.
  */
 import type { SlowCause, StoreOptions } from "../store-options.ts";
@@ -35,6 +36,8 @@ export interface ThrottledStore {
 
 export class Throttle {
   readonly commands: WriteGate;
+  /** Gives a limit in bytes a second; undefined unless this node is the writer of a replica set. */
+  healing: { writeRate(): number } | undefined = undefined;
   /** Large values and jobs pay for their own bytes, so that small writes do not wait for them. */
   readonly #slices: WriteGate;
   readonly #parts: ThrottleParts;
@@ -60,7 +63,7 @@ export class Throttle {
       isStrict: () => store.evictionPressure() > 0,
     });
     this.#slices = new WriteGate(clock, {
-      bytesPerMs: () => (store.takesWrites() ? this.#mergeRate : Number.POSITIVE_INFINITY),
+      bytesPerMs: () => (store.takesWrites() ? this.#sliceRate : Number.POSITIVE_INFINITY),
       isStrict: () => false,
     });
     const { writtenBytes } = parts.log;
@@ -82,7 +85,15 @@ export class Throttle {
 
   get #bytesPerMs(): number {
     if (!this.#store.takesWrites()) return Number.POSITIVE_INFINITY;
-    return Math.min(this.#mergeRate, this.#evictionRate, this.#parts.segments.allowedBytesPerMs);
+    return Math.min(this.#sliceRate, this.#evictionRate, this.#parts.segments.allowedBytesPerMs);
+  }
+
+  get #sliceRate(): number {
+    return Math.min(this.#mergeRate, this.#healingRate);
+  }
+
+  get #healingRate(): number {
+    return (this.healing?.writeRate() ?? Number.POSITIVE_INFINITY) / 1000;
   }
 
   get #mergeRate(): number {
@@ -105,7 +116,7 @@ export class Throttle {
   /** Called after a slice of a large value or of a job has gone to the log. Returns the wait before the next one. */
   chargeSlice(bytes: number): Promise<void> | undefined {
     this.#sliceBytes += bytes;
-    if (this.#slices.charge(bytes)) this.#noteWait(this.#mergeRate);
+    if (this.#slices.charge(bytes)) this.#noteWait(this.#sliceRate);
     return this.#slices.wait;
   }
 
@@ -116,6 +127,8 @@ export class Throttle {
       this.#cause = lsm.lacksRoom ? "disk" : lsm.hasDamage ? "damage" : "compaction";
     } else if (rate === this.#evictionRate) {
       this.#cause = "eviction";
+    } else if (rate === this.#healingRate) {
+      this.#cause = "healing";
     } else {
       this.#cause = "flush";
       segments.stallCount++;

@@ -13,6 +13,7 @@ import { type ClusterPicture, withCamera } from "./cluster-picture.ts";
 import {
   backupLines,
   headline,
+  healingLines,
   nodesTable,
   pictureJson,
   slotsTable,
@@ -75,7 +76,7 @@ const VIEWS: readonly {
     about:
       "Replica sets with their nodes: role, health, lag in frames, keys, load, memory; sets at risk; the backup, if there is one.",
     show: (picture, style) =>
-      `${headline(picture, style)}\n${backupLines(picture, style)}${riskLines(picture.layout, style)}\n${statusTable(picture, style)}`,
+      `${headline(picture, style)}\n${healingLines(picture, style)}${backupLines(picture, style)}${riskLines(picture.layout, style)}\n${statusTable(picture, style)}`,
   },
   {
     name: "nodes",

@@ -6,6 +6,7 @@ import {
   domainsOf,
   risksOf,
 } from "../../base/slots/failure-domains.ts";
+import { healingText, readHealing, readRefusal } from "../../base/slots/healing-report.ts";
 import { SLOT_COUNT } from "../../base/slots/slot.ts";
 import { slotCount } from "../../base/slots/slot-ranges.ts";
 import { bytesText, countText, durationText } from "../../base/text/figures.ts";
@@ -98,6 +99,25 @@ export function backupLines({ sets }: ClusterPicture, style: Style): string {
   });
   const oldest = Math.max(...backups.map((backup) => backup?.secondsAgo ?? 0));
   return troubles.join("") || `backup ${style.good("ok")}: ${upTo(oldest)}\n`;
+}
+
+function healingOf({ nodes }: Pick<SetPicture, "nodes">) {
+  const writer = nodes.find(({ role }) => role === "writer");
+  const report = writer && readHealing(writer.info);
+  if (report === undefined) return undefined;
+  const next = nodes.find(({ id }) => id === report.nodeId);
+  const name = next === undefined ? shortId(report.nodeId) : formatAddress(next);
+  return { ...report, text: healingText(report, name, next && readRefusal(next.info)) };
+}
+
+/** Returns a line for each set that lacks a member. */
+export function healingLines({ sets }: ClusterPicture, style: Style): string {
+  const lines = sets.map((set) => {
+    const { lackingCount, text } = healingOf(set) ?? {};
+    const lacks = lackingCount === 1 ? "lacks a member" : `lacks ${lackingCount} members`;
+    return text === undefined ? "" : `set ${shortId(set.id)} ${style.warn(lacks)}: ${text}\n`;
+  });
+  return lines.join("");
 }
 
 /** Whether all slots are served, in one line. */
@@ -203,6 +223,7 @@ export function pictureJson(picture: ClusterPicture) {
     slots: { total: SLOT_COUNT, served: picture.slotsServed },
     sets: picture.sets.map(({ id, epoch, slots, isDraining, nodes }) => ({
       ...{ id, epoch, slots: spansJson(slots), isDraining },
+      healing: healingOf({ nodes }),
       backup: backupOf({ nodes }),
       atRisk: risks?.filter(({ setId }) => setId === id).map(({ kind }) => kind),
       nodes: nodes.map((node) => ({

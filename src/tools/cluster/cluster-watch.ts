@@ -14,7 +14,7 @@ import {
   type ClusterView,
   type NodePicture,
 } from "./cluster-picture.ts";
-import { backupLines, headline, statusTable } from "./cluster-report.ts";
+import { backupLines, headline, healingLines, statusTable } from "./cluster-report.ts";
 import { openMovesOf } from "./move-plan.ts";
 import { barLines, OpenMeter, SourceMeter, sumOf, trafficText } from "./move-progress.ts";
 
@@ -129,9 +129,11 @@ function describer(camera: ClusterView, style: Style): (nowMs: number) => Promis
       const load = throughput.line(allNodes(picture), nowMs);
       const { text, bars } = await view.look(camera, picture, nowMs);
       const table = statusTable(picture, style).trimEnd().split("\n");
-      const backup = backupLines(picture, style).split("\n").filter(Boolean);
-      const line = [head, load, text, ...backup].filter(Boolean).join("; ");
-      return { line, lines: [head, ...backup, load, ...bars, ...table] };
+      const notes = (healingLines(picture, style) + backupLines(picture, style))
+        .split("\n")
+        .filter(Boolean);
+      const line = [head, load, text, ...notes].filter(Boolean).join("; ");
+      return { line, lines: [head, ...notes, load, ...bars, ...table] };
     } catch (error) {
       if (!(error instanceof ToolError)) throw error;
       const line = style.bad(error.message);

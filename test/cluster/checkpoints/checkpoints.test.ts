@@ -1,6 +1,6 @@
 /**
  * Both sides of checkpoints over a network that loses, doubles and reorders messages: what comes is what was sent, at the
- * rate that is allowed, and whatever goes wrong ends it without a trace.
+ * rate that is allowed, and an interrupted one continues.
  */
 import { beforeAll, expect, test } from "bun:test";
 import {
@@ -53,18 +53,24 @@ interface Change {
   damage?: (file: number, bytes: Uint8Array) => void;
   /** The member's log is at work so many times. */
   busyTimes?: number;
+  storedBytes?: number;
+  mayDrop?: boolean;
 }
 
 class Pair extends CoordinatedWorld {
   readonly a: Checkpoints;
-  readonly b: Checkpoints;
+  b: Checkpoints;
   readonly fileSystem: TracedFileSystem<unknown>;
   readonly change: Change;
   readonly kept: (number | undefined)[] = [];
   readonly fatal: Error[] = [];
+  readonly releasedFiles = new Set<number>();
+  giveWay = (): void => undefined;
   installed = 0;
   released = 0;
   matched = 0;
+  lagMs = Number.POSITIVE_INFINITY;
+  readonly writer = this.#writer();
   /** Frames of the log behind the checkpoint. */
   written = 10;
   sentBytes = 0;
@@ -83,7 +89,13 @@ class Pair extends CoordinatedWorld {
       () => undefined,
     );
     this.fileSystem.freeBytes = () => change.freeBytes ?? 1 << 30;
-    this.a = this.#side(A, this.#writer() as unknown as SetMember);
+    this.a = this.#side(A, this.writer as unknown as SetMember);
+    this.b = this.#side(B, this.#node() as unknown as SetMember);
+  }
+
+  /** Ends the receiver's process, and starts another on its disk. */
+  restart(): void {
+    this.settled(this.b.close());
     this.b = this.#side(B, this.#node() as unknown as SetMember);
   }
 
@@ -94,8 +106,11 @@ class Pair extends CoordinatedWorld {
 
   #node() {
     return {
+      status: () => ({ lagMs: this.lagMs }),
       needsCheckpoint: (epoch: number, { index }: { index: number }) =>
-        epoch === 9 && index === checkpoint.last && (this.change.isNeeded?.() ?? true),
+        epoch === this.writer.epoch &&
+        index === checkpoint.last &&
+        (this.change.isNeeded?.() ?? true),
       install: (_: InstallableCheckpoint, onDone: () => void) => {
         if (this.#busyTimes-- > 0) return false;
         this.installed++;
@@ -110,12 +125,18 @@ class Pair extends CoordinatedWorld {
     return new Checkpoints({
       ...{ clock, logger, fileSystem, directory: DIRECTORY },
       log: {
-        checkpoint: () => Promise.resolve(this.#checkpoint()),
+        storedBytes: this.change.storedBytes ?? 0,
+        checkpoint: (onLost) => {
+          this.giveWay = onLost;
+          this.releasedFiles.clear();
+          return Promise.resolve(this.#checkpoint());
+        },
         keepFor: (first) => void this.kept.push(first),
       },
       peers: this.#port(id),
       gate: { maySendTo: () => !this.isOld },
       pace: { bytesPerSecond: () => this.change.bytesPerSecond ?? 0, chunkBytes: CHUNK_BYTES },
+      mayDropData: () => this.change.mayDrop === true,
       spareDiskBytes: () => KIB,
       member: () => member,
       random: (bytes) => this.random.bytes(bytes),
@@ -127,9 +148,11 @@ class Pair extends CoordinatedWorld {
     return {
       ...checkpoint,
       read: async (file, offset, into) => {
+        if (this.releasedFiles.has(file)) throw new Error("a read of a table that may be gone");
         await checkpoint.read(file, offset, into);
         this.change.damage?.(file, into);
       },
+      releaseFile: (file) => void this.releasedFiles.add(file),
       release: () => this.released++,
     };
   }
@@ -262,13 +285,17 @@ test("A checkpoint is for one node at a time, and begins anew when its node says
   pair.until("installed", () => pair.installed === 1);
 });
 
-test("A node gives up a writer that sends nothing, and what had come goes", () => {
+test("A node gives up a writer that sends nothing, and what had come goes when it has caught up otherwise", () => {
   const pair = new Pair({ bytesPerSecond: 256 * KIB });
   pair.a.offer(B);
   pair.until("some is here", () => (pair.b.status.receiving?.doneBytes ?? 0) > 2 * CHUNK_BYTES);
   pair.isCut = true;
   pair.until("given up", () => pair.b.status.receiving === undefined);
-  expect(pair.hasLogged("a checkpoint is dropped: the writer sends nothing")).toBe(true);
+  expect(pair.hasLogged("a checkpoint is interrupted: the writer sends nothing")).toBe(true);
+  pair.pass(1000);
+  expect(pair.b.status.stagedBytes).toBeGreaterThan(0);
+  pair.lagMs = 0;
+  pair.pass(1000);
   expect(pair.staged).toEqual([]);
 });
 
@@ -279,8 +306,7 @@ test("A writer that steps down lets go of everything, and its node hears of it",
   pair.settled(pair.a.leaveStore());
   expect(pair.released).toBe(1);
   expect(pair.kept).toEqual([undefined]);
-  pair.until("dropped", () => pair.b.status.receiving === undefined);
-  expect(pair.staged).toEqual([]);
+  pair.until("interrupted", () => pair.b.status.receiving === undefined);
 });
 
 test("A writer that steps down while it captures a checkpoint lets it go, too", () => {
@@ -355,6 +381,57 @@ test("Garbage for checkpoints is passed over", () => {
   ] as const;
   for (const stray of strays) pair.b.receive(A, encodeCheckpoint(stray));
   expect(decodeCheckpoint(encodeCheckpoint(strays[2]))).toEqual(strays[2]);
-  expect(pair.b.status).toEqual({ sending: undefined, receiving: undefined });
+  expect(pair.b.status).toMatchObject({ sending: undefined, receiving: undefined });
   expect(pair.fatal).toEqual([]);
+});
+
+/** Interrupts a transfer after two tables. Returns the bytes that the next one did not have to send. */
+function savedAfter(interrupt: (pair: Pair) => void): number {
+  const pair = new Pair({ bytesPerSecond: 256 * KIB });
+  pair.a.offer(B);
+  pair.until("two tables are here", () => pair.releasedFiles.size === 2);
+  interrupt(pair);
+  pair.until("over", () => !pair.a.status.sending && !pair.b.status.receiving);
+  pair.isCut = false;
+  pair.sentBytes = 0;
+  pair.a.offer(B);
+  pair.until("installed", () => pair.installed === 1);
+  expect(pair.staged).toEqual(
+    [...checkpoint.files.map(({ name }) => name), "CURRENT", "EPOCHS"].sort(),
+  );
+  expect(pair.a.status).toMatchObject({ begunCount: 2, sending: { doneBytes: checkpoint.bytes } });
+  expect(pair.fatal).toEqual([]);
+  return checkpoint.bytes - pair.sentBytes;
+}
+
+test.each<[string, (pair: Pair) => void]>([
+  ["a cut link", (pair) => Object.assign(pair, { isCut: true })],
+  ["a restart of its node", (pair) => pair.restart()],
+  ["it has given way at the writer", (pair) => pair.giveWay()],
+])("A checkpoint continues with the tables that have come after %s", (_, interrupt) => {
+  const bytes = checkpoint.files[2]!.bytes + checkpoint.files[3]!.bytes;
+  expect(savedAfter(interrupt)).toBeGreaterThan(bytes - CHUNK_BYTES);
+});
+
+test("A checkpoint of another epoch uses no staged table: its names may mean other tables", () => {
+  const saved = savedAfter((pair) => {
+    pair.isCut = true;
+    pair.writer.epoch++;
+  });
+  expect(saved).toBeLessThanOrEqual(0);
+});
+
+test("A node drops its data only if that makes the room, it needs the checkpoint, and its set allows it", () => {
+  const outcomeOf = (change: Change) => {
+    const freeBytes = checkpoint.bytes - 49 * KIB;
+    const pair = new Pair({ freeBytes, storedBytes: 50 * KIB, mayDrop: true, ...change });
+    pair.a.offer(B);
+    pair.pass(200);
+    return pair.installed === 1 ? "dropped" : pair.b.status.refusal;
+  };
+  expect(outcomeOf({})).toBe("dropped");
+  expect(outcomeOf({ mayDrop: false })).toEqual({ reason: "old-copy", lackingBytes: 50 * KIB });
+  expect(outcomeOf({ storedBytes: 40 * KIB })).toEqual({ reason: "disk", lackingBytes: 10 * KIB });
+  expect(outcomeOf({ isNeeded: () => false })).toBeUndefined();
+  expect(outcomeOf({ freeBytes: 1 << 30, bytesPerSecond: 1 })).toBeUndefined();
 });

@@ -44,6 +44,7 @@ class FakeMember implements WatchedMember {
   onProgress: (() => void) | undefined = undefined;
   isServing = true;
   hearsWriter = true;
+  lastIndex = 9;
   standing: MemberStatus = WRITER;
 
   status(): MemberStatus {

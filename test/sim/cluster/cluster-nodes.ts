@@ -53,6 +53,9 @@ export class ClusterNodes {
   /** The names of those nodes. */
   readonly copies = new Set<string>();
   movedSlots = 0;
+  /** Nodes that dropped their data for a copy, and copies that had to give way. */
+  drops = 0;
+  restartedCopies = 0;
 
   constructor(options: NodesOptions) {
     this.#options = options;
@@ -181,6 +184,8 @@ export class ClusterNodes {
         this.checkpoints++;
         this.copies.add(name);
       }
+      if (line.startsWith("dropped its outdated data")) this.#checkDrop(name);
+      if (line.startsWith("a copy starts again")) this.restartedCopies++;
       if (line.startsWith("slots have moved")) this.movedSlots++;
       scheduler.trace.add(scheduler.nowMicros, name, line);
     };
@@ -193,6 +198,14 @@ export class ClusterNodes {
       },
     });
     this.processes.push(process);
+  }
+
+  #checkDrop(name: string): void {
+    this.drops++;
+    const { setId, identity } = this.servers.get(name)!;
+    const members = this.sets.find(({ id }) => id === setId)?.members;
+    if (members?.length === 1 || members?.some(({ nodeId }) => nodeId === identity.nodeId))
+      this.#options.onFailure(new Error(`${name} has dropped a copy that its set counts on`));
   }
 
   async #boot(life: Life, logger: TraceLogger): Promise<void> {
@@ -215,6 +228,7 @@ export class ClusterNodes {
       bootId: bootIdOf(this.processes.indexOf(life.process), life.process),
       ...{ retainBytesMax: swarm.retainBytesMax, forwardMs: swarm.forwardMs, observer },
       ...{ rebalances: swarm.rebalances, slotsPerMove: swarm.slotsPerMove },
+      smallDisks: swarm.smallDisks,
       movePace: swarm.movePace,
     });
     if (!life.isAlive) return;

@@ -50,6 +50,7 @@ import {
 } from "./cluster-swarm.ts";
 import { EnsembleLosses } from "./ensemble-losses.ts";
 import { areWritersChosen, changePriorities, demoteWriters } from "./priority-changes.ts";
+import { SmallDisks, withSmallDisks } from "./small-disks.ts";
 import type { NodeContents } from "./store-contents.ts";
 import { writeBlindly } from "./take-overs.ts";
 import { UserChanges } from "./user-changes.ts";
@@ -159,6 +160,16 @@ export const ZONES_SCENARIO: Scenario = {
   name: "zones",
   run: (seed, options) =>
     clusterScenario(undefined, seed % 4 === 0 ? "plain" : "sharded", withZones).run(seed, options),
+};
+
+/** Long outages on small disks, in a plain cluster for every fourth seed. */
+export const DISKS_SCENARIO: Scenario = {
+  name: "disks",
+  run: (seed, options) =>
+    clusterScenario(undefined, seed % 4 === 0 ? "plain" : "sharded", withSmallDisks).run(
+      seed,
+      options,
+    ),
 };
 
 /** Priorities change, in a plain cluster for every fourth seed. */
@@ -306,6 +317,8 @@ class ClusterRun {
         ["writers", this.#checks.epochs],
         ["changes of members", this.#checks.membershipChanges],
         ["checkpoints", this.#nodes.checkpoints],
+        ["old copies dropped", this.#nodes.drops],
+        ["copies started again", this.#nodes.restartedCopies],
         ["stale reads", this.#history.replicaReads],
         ["confirmed reads", this.#nodes.confirmedReads],
         ["jobs delivered", this.#queue.delivered.length],
@@ -323,6 +336,7 @@ class ClusterRun {
     if (this.#swarm.hasUsers === true) this.#changeUsers();
     if (this.#swarm.hasZones === true) this.#changeZones();
     if (this.#swarm.hasPriorities === true) this.#changePriorities();
+    if (this.#swarm.smallDisks !== undefined) this.#fillDisks();
     this.#runFor(this.#swarm.lengthMicros);
     this.#faults.stop();
     this.#isLivenessPhase = true;
@@ -383,6 +397,19 @@ class ClusterRun {
     });
     restorer.boot();
     this.#runUntil(() => isDone, "the restores end", RESTORE_MICROS);
+  }
+
+  #fillDisks(): void {
+    let isDone = false;
+    const filler = this.#world.addProcess("client-7", {
+      boot: async (life) => {
+        await new SmallDisks(life, this.#nodes).run();
+        isDone = true;
+      },
+      onExit: (_, error) => this.#fail(error),
+    });
+    filler.boot();
+    this.#runUntil(() => isDone, "the set heals after each outage", 3 * LIVENESS_MICROS);
   }
 
   #changeZones(): void {

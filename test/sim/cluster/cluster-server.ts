@@ -43,7 +43,7 @@ import type { Life } from "../process.ts";
 import type { StoreShape } from "../swarm.ts";
 import { listenOn } from "./client-port.ts";
 import { DATABASE_COUNT } from "./cluster-protocol.ts";
-import type { SwarmMovePace } from "./cluster-swarm.ts";
+import type { ClusterSwarm, SwarmMovePace } from "./cluster-swarm.ts";
 import { ForwardTransport } from "./forward-transport.ts";
 import { SIM_MEMORY, simHost } from "./sim-host.ts";
 import { SimPeerPort } from "./sim-peer-port.ts";
@@ -79,6 +79,7 @@ export interface ServerOptions {
   readonly rebalances: boolean;
   readonly slotsPerMove: number;
   readonly movePace?: SwarmMovePace | undefined;
+  readonly smallDisks?: ClusterSwarm["smallDisks"] | undefined;
   /** Of the kernel: another one after a loss of power. */
   readonly bootId: string;
   readonly observer: ServerObserver;
@@ -134,7 +135,7 @@ export class ClusterServer {
     const { clock, random, fileSystem, name } = life;
     const { ensemble, logger, shape, replication, retainBytesMax, bootId } = this.#options;
     const { observer, rebalances, slotsPerMove, slotHash, version, hasUsers } = this.#options;
-    const { archiver, movePace } = this.#options;
+    const { archiver, movePace, smallDisks } = this.#options;
     const coordinator = new MemoryCoordinator(ensemble, {
       clock,
       sessionTimeoutMs: SESSION_MS,
@@ -148,7 +149,10 @@ export class ClusterServer {
       ...{ directory: DIRECTORY, bootId, store: { ...this.#storeOptions(), slotHash } },
       address: { host: name, port: 1, peerPort: 1, hostname: "", version },
       random: (count) => random.bytes(count),
-      checkpoints: { bytesPerSecond: () => 0, chunkBytes: CHUNK_BYTES },
+      checkpoints: {
+        bytesPerSecond: () => smallDisks?.copyBytesPerSecond ?? 0,
+        chunkBytes: CHUNK_BYTES,
+      },
       moves: {
         bytesPerSecond: () => movePace?.bytesPerSecond ?? 0,
         receivedBytesPerSecond: () => movePace?.receivedBytesPerSecond ?? 0,
@@ -421,7 +425,7 @@ export class ClusterServer {
       ...{ syncPolicy, segmentBytes, segmentPoolBytes: segmentBytes * segmentCount },
       unitBytesMax: UNIT_BYTES,
       tuning: { ...tuning, levelMultiplier: 3 },
-      minFreeDiskBytes: () => FREE_BYTES_MIN,
+      minFreeDiskBytes: () => this.#options.smallDisks?.freeBytesMin ?? FREE_BYTES_MIN,
       valueBytesMax: LARGE_BYTES,
       account: this.#account,
       onFatal: (error) => life.exit(error),

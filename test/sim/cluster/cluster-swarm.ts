@@ -99,6 +99,8 @@ export interface ClusterSwarm extends Swarm {
   readonly hasZones?: boolean;
   /** Whether nodes change their priorities all the time (priority-changes.ts). */
   readonly hasPriorities?: boolean;
+  /** Set in the scenario "disks" (small-disks.ts). */
+  readonly smallDisks?: { readonly freeBytesMin: number; readonly copyBytesPerSecond: number };
   /** Undefined: no node has backup-to. */
   readonly backup?: BackupMix;
   readonly initialSets: number;

@@ -2,6 +2,7 @@
  * Bugs that the scenario "cluster" must find, beyond those of the core alone, which the abstract cluster looks for
  * (test/cluster/replication/planted-bugs.ts). `theme`: where it is looked for.
  */
+
 import type { ClusterMode } from "../../../src/cluster/current-topology.ts";
 import type { SourceBug } from "../planted-source.ts";
 import {
@@ -11,6 +12,7 @@ import {
   withReplicaReads,
   withSlowMoves,
 } from "./cluster-swarm.ts";
+import { withSmallDisks } from "./small-disks.ts";
 
 export interface ClusterBug extends SourceBug {
   readonly theme?: AnyFaultKind;
@@ -28,6 +30,21 @@ export interface ClusterBug extends SourceBug {
 const OLD_READ = /goes back|comes back|no order of these/;
 
 export const CLUSTER_BUGS: readonly ClusterBug[] = [
+  {
+    name: "a node drops a copy that its set counts on",
+    file: "src/cluster/checkpoints/checkpoint-receiver.ts",
+    correct: " && this.#options.mayDropData(offer.epoch)",
+    wrong: "",
+    shownBy: /has dropped a copy/,
+    adjust: withSmallDisks,
+  },
+  {
+    name: "the log for an absent node does not give way",
+    file: "src/store/upkeep/disk-space.ts",
+    correct: `this.#limitLog("nodes", nodesLine, Math.max(fewBytes, lastBytes));`,
+    wrong: "",
+    adjust: withSmallDisks,
+  },
   {
     name: "a read at a replica joins a question that has left",
     seed: 12,

@@ -37,7 +37,21 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The replica set of {{ $labels.instance }} has only {{ $value }} members."
-          description: Start the missing node, or an empty one.
+          description: "`dkv cluster status` has the reason, the progress and the time left."
+      - alert: DkvSetNotHealing
+        expr: dkv_replication_healing_eta_seconds{job="dkv"} < 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The replica set of {{ $labels.instance }} lacks a member, and gets none: {{ $labels.reason }}."
+          description: "absent: start the missing node, or an empty one. Otherwise `dkv cluster status` says what to do."
+      - alert: DkvSetHealingSlowly
+        expr: dkv_replication_healing_eta_seconds{job="dkv"} > 3600
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The replica set of {{ $labels.instance }} lacks a member for another {{ $value | humanizeDuration }}: {{ $labels.reason }}."
+          description: Raise cluster-checkpoint-rate, or look at the disk and the network of the new member.
       - alert: DkvSetAtRisk
         expr: max by (job, domain) (dkv_cluster_sets_at_risk{job="dkv"}) > 0
         for: 15m

@@ -11,6 +11,7 @@ import type { Loading } from "../../../execution/loading.ts";
 import { lengthMax } from "../../shared/string-length.ts";
 import { DKV_VERSION } from "../../shared/version.ts";
 import { backupFields } from "./backup.ts";
+import { diskUseFields } from "./disk.ts";
 import { memoryParts } from "./memory.ts";
 import { clusterNodeFields } from "./replication.ts";
 import { stallFields } from "./stalls.ts";
@@ -142,6 +143,7 @@ export function dkvFields(server: ServerContext): InfoField[] {
     ["value_bytes_max", lengthMax({ server, store: server.store })],
     ...tableFields(server),
     ...logFields(server),
+    ...diskUseFields(server),
     ["memory_budget", server.config.memoryBytes],
     ["memory_segments", memory.segments],
     ["memory_memtable", memory.memtable],

@@ -158,6 +158,26 @@ function checkpointLines({ sending, receiving }: CheckpointStatus): InfoField[] 
   return [...line("cluster_checkpoint_to", sending), ...line("cluster_checkpoint_from", receiving)];
 }
 
+function healingFields({ healing, refusal, restartCount = 0 }: CheckpointStatus): InfoField[] {
+  const fields: InfoField[] = [["cluster_copy_restarts", restartCount]];
+  if (refusal !== undefined)
+    fields.push(
+      ["cluster_copy_refused", refusal.reason],
+      ["cluster_copy_lacking_bytes", refusal.lackingBytes],
+    );
+  if (healing === undefined) return fields;
+  return [
+    ...fields,
+    ["cluster_members_lacking", healing.lackingCount],
+    ["cluster_healing", healing.reason],
+    ["cluster_healing_node", healing.nodeId],
+    ["cluster_healing_done_bytes", healing.doneBytes],
+    ["cluster_healing_bytes", healing.totalBytes],
+    ["cluster_healing_eta_seconds", healing.secondsLeft ?? -1],
+    ["cluster_healing_slows_writes", healing.isSlowing ? 1 : 0],
+  ];
+}
+
 function standingFields(cluster: ClusterContext): InfoField[] {
   const status = cluster.replication.status();
   const isDraining = cluster.topology.value.setOf(cluster.id)?.isDraining === true;
@@ -177,6 +197,7 @@ function standingFields(cluster: ClusterContext): InfoField[] {
     ["cluster_last_frame", status.lastIndex],
     ...replicaLines(status),
     ...checkpointLines(status.checkpoints),
+    ...healingFields(status.checkpoints),
     ["cluster_coordination", status.coordination],
     ["cluster_handovers", status.takeovers.handovers],
     ["cluster_failovers", status.takeovers.failovers],

@@ -40,7 +40,8 @@ export function statisticsFields({
     ["instantaneous_input_repl_kbps", kilobytes(0)],
     ["instantaneous_output_repl_kbps", kilobytes(0)],
     ["rejected_connections", statistics.rejectedConnections],
-    ...zeros("sync_full sync_partial_ok sync_partial_err"),
+    ["sync_full", cluster?.replication.status().checkpoints.begunCount ?? 0],
+    ...zeros("sync_partial_ok sync_partial_err"),
     ...(config.isRedis74
       ? [["expired_subkeys", store.collections.expiredFields] as InfoField]
       : []),

@@ -2,10 +2,12 @@
  * INFO summary: the few figures by which a node is watched, for programs that ask many nodes often. Fields of other sections
  * keep their names. Nothing here walks over the clients.
  */
+
 import type { ServerContext } from "../../../execution/handler.ts";
 import type { Statistics } from "../../../execution/statistics/statistics.ts";
 import { COMMANDS } from "../../../execution/table/command-table.ts";
 import { backupFields } from "./backup.ts";
+import { diskUseFields } from "./disk.ts";
 import { keyspaceFields } from "./engine.ts";
 import { feedFields } from "./following.ts";
 import { clusterNodeFields } from "./replication.ts";
@@ -28,14 +30,12 @@ function workFields({ commands, calls, micros }: Statistics): InfoField[] {
 }
 
 function diskFields({ store, config }: ServerContext): InfoField[] {
-  const { eviction, refusal, freeBytes } = store.housekeeping;
+  const { eviction, refusal } = store.housekeeping;
   const { tables, log } = store.statistics;
   return [
     ["data_bytes", eviction.dataBytes],
     ["data_limit_bytes", Number.isFinite(eviction.limitBytes) ? eviction.limitBytes : 0],
     ["maxmemory_policy", config.get("maxmemory-policy")],
-    ["disk_free_bytes", Math.floor(freeBytes)],
-    ["disk_free_min_bytes", config.get("min-free-disk")],
     ["writes_refused", refusal === undefined ? 0 : 1],
     ["write_pressure", tables.writePressure.toFixed(3)],
     ["log_last_fsync_usec", Math.round(log.lastSyncDurationMs * 1000)],
@@ -60,6 +60,7 @@ export function summaryFields(server: ServerContext): InfoField[] {
     ...workFields(server.statistics),
     recentDelayField(server),
     ...diskFields(server),
+    ...diskUseFields(server),
     ...keyspaceFields(server),
     ...backupFields(server),
     ...feedFields(server),

@@ -1,5 +1,7 @@
 /** The answer of the route `overview`. This file has only types, so the browser's code can import it. */
+
 import type { DomainKind } from "../../../base/slots/failure-domains.ts";
+import type { CopyRefusal, HealingReport } from "../../../base/slots/healing-report.ts";
 import type { SlotRange } from "../../../base/slots/slot-ranges.ts";
 
 export interface BackupFigures {
@@ -42,6 +44,7 @@ export interface NodeFigures {
   readonly canEvict: boolean;
   readonly diskFreeBytes: number | undefined;
   readonly diskFreeMinBytes: number | undefined;
+  readonly disk?: DiskFigures | undefined;
   readonly areWritesRefused: boolean;
   readonly writePressure: number;
   readonly internalErrors: number;
@@ -54,6 +57,9 @@ export interface NodeFigures {
   readonly coordination: string;
   /** Progress of a copy that the node receives, from 0 to 1. */
   readonly copiedShare: number | undefined;
+  /** Only a writer whose set lacks a member has it. */
+  readonly healing?: HealingReport | undefined;
+  readonly copyRefusal?: CopyRefusal | undefined;
   readonly feeds: number;
   readonly following: FollowingFigures | undefined;
   readonly backup: BackupFigures | undefined;
@@ -167,3 +173,8 @@ export interface Overview {
 
 /** The rest is as in the answer with the same stamp. */
 export type UnchangedOverview = Pick<Overview, "stamp" | "nowMs" | "figuresAgeMs">;
+
+/** Bytes of the disk by their use. The last four give way to writes. */
+export type DiskFigures = Readonly<
+  Record<"tables" | "log" | "incoming" | "nodes" | "backup" | "export" | "copy", number>
+>;

@@ -1,5 +1,11 @@
 /** One node's reply to INFO, and the figures that follow from it and the reply before. */
-import type { BackupFigures, FollowingFigures, NodeFigures } from "./overview-answer.ts";
+import { readHealing, readRefusal } from "../../../base/slots/healing-report.ts";
+import type {
+  BackupFigures,
+  DiskFigures,
+  FollowingFigures,
+  NodeFigures,
+} from "./overview-answer.ts";
 
 /** A counter that has grown counts as growing for this long. */
 const GROWING_MS = 120_000;
@@ -117,6 +123,20 @@ export class NodeReading {
     };
   }
 
+  #disk(): DiskFigures | undefined {
+    if (!this.#fields.has("disk_tables_bytes")) return undefined;
+    const bytes = (part: string) => this.number(`disk_${part}_bytes`) ?? 0;
+    return {
+      tables: bytes("tables"),
+      log: bytes("log"),
+      incoming: bytes("incoming"),
+      nodes: bytes("for_nodes"),
+      backup: bytes("for_backup"),
+      export: bytes("for_export"),
+      copy: bytes("for_copy"),
+    };
+  }
+
   #copiedShare(): number | undefined {
     if (!this.#fields.has("cluster_checkpoint_from")) return undefined;
     const copy = this.#parts("cluster_checkpoint_from");
@@ -143,6 +163,7 @@ export class NodeReading {
       canEvict: this.text("maxmemory_policy") !== "noeviction",
       diskFreeBytes: this.number("disk_free_bytes"),
       diskFreeMinBytes: this.number("disk_free_min_bytes"),
+      disk: this.#disk(),
       areWritesRefused: count("writes_refused") === 1,
       writePressure: count("write_pressure"),
       internalErrors: count("internal_errors"),
@@ -153,6 +174,8 @@ export class NodeReading {
       writes: this.text("cluster_writes"),
       coordination: this.text("cluster_coordination"),
       copiedShare: this.#copiedShare(),
+      healing: readHealing(this.#fields),
+      copyRefusal: readRefusal(this.#fields),
       feeds: count("feeds"),
       following: this.#following(),
       backup: this.#backup(),

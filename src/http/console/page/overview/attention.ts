@@ -2,6 +2,7 @@
  * What needs attention, in words: the alarms of docs/monitoring.md, each with what to do. Nodes or sets with the same trouble
  * share one concern. Text between backticks is a command or a directive.
  */
+import { healingText } from "../../../../base/slots/healing-report.ts";
 import { SLOT_COUNT } from "../../../../base/slots/slot.ts";
 import { countOf as countSlots } from "../../../../base/slots/slot-moves.ts";
 import { slotCount } from "../../../../base/slots/slot-ranges.ts";
@@ -70,6 +71,13 @@ function riskDetail({ risk }: SetState): string | undefined {
   return risk && `${risk.kind} ${listText(names!, "or")}`;
 }
 
+/** Returns undefined unless a node is there to become the set's next member. */
+function healingDetail({ writer, nodes }: SetState): string | undefined {
+  const report = writer?.figures?.healing;
+  const next = nodes.find(({ id }) => id === report?.nodeId);
+  return report && next && healingText(report, next.address, next.figures?.copyRefusal);
+}
+
 const SET_RULES: readonly Rule<SetState>[] = [
   {
     tone: "bad",
@@ -86,11 +94,18 @@ const SET_RULES: readonly Rule<SetState>[] = [
   },
   {
     tone: "warn",
+    says: ["lacks a member", "lack a member"],
+    advice: "The node becomes a member by itself when it has all data.",
+    finds: healingDetail,
+  },
+  {
+    tone: "warn",
     says: ["lacks a copy", "lack a copy"],
     advice: "Start the missing node, or an empty one, which joins by itself.",
     finds(set) {
       const { copies, replicationFactor, writeQuorum } = set;
       if (!isServed(set) || lacksQuorum(set) || copies >= replicationFactor) return false;
+      if (healingDetail(set) !== undefined) return false;
       const danger = copies <= writeQuorum ? ", so one more failure would stop it" : "";
       return `it has ${copies} of ${replicationFactor}${danger}`;
     },

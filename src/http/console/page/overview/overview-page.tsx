@@ -1,4 +1,5 @@
 /** The overview: what needs attention, charts, the sets with their nodes, the map of slots, and what has happened lately. */
+
 import type { ConsoleSession } from "../../api/answers.ts";
 import type { Overview, UnchangedOverview } from "../../api/overview-answer.ts";
 import { call, usePoll, useSession } from "../api.ts";
@@ -7,6 +8,7 @@ import { ageText, countOf, countText } from "../ui/figures.ts";
 import { Badge, Card, Empty, Notice } from "../ui/parts.tsx";
 import { type Concern, concernsOf } from "./attention.ts";
 import { Charts, clockText } from "./charts.tsx";
+import { DiskList } from "./disk-list.tsx";
 import { eventText } from "./event-text.ts";
 import { SetColours } from "./names.ts";
 import { NodeList, TABLE_NODES_MAX } from "./node-list.tsx";
@@ -224,6 +226,7 @@ export function OverviewPage() {
         {overview.events.length > 0 && <Events overview={overview} nowMs={value.nowMs + ageMs} />}
       </div>
       {isLarge && nodeList}
+      <DiskList overview={overview} />
     </>
   );
 }

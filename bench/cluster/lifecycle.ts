@@ -1,0 +1,308 @@
+/**
+ * The life of one replica set with much data, under a steady load (constant-load.ts):
+ *
+ *     fill ─► a replica loses its disk and returns ─► the primary is killed and returns ─► half of the keys are deleted
+ *
+ * No write may be lost, no other failover may happen, and all disks have to shrink. It reports each disk's peak against the data.
+ */
+import { randomBytes } from "node:crypto";
+import { mkdirSync, rmSync, statfsSync } from "node:fs";
+import { healingText, readHealing } from "../../src/base/slots/healing-report.ts";
+import { bytesText } from "../../src/base/text/figures.ts";
+import { command, encodeCommand, info, pipeline } from "../client.ts";
+import {
+  benchmarkCommand,
+  type CommonFlags,
+  commonOptions,
+  exitAfter,
+  sizeBytes,
+  sizeOf,
+} from "../command.ts";
+import { Progress, type ServerProcess, SetupError, Violation, Workspace } from "../harness.ts";
+import { diskUsage } from "../process-stats.ts";
+import { printTable, saveResults } from "../report.ts";
+import { ConstantLoad } from "./constant-load.ts";
+import { COPIES, DkvGroup, hasAllCopies, requireZookeeper } from "./groups.ts";
+import { openStockClient } from "./stock-client.ts";
+
+const SIZES = { full: "12gb", quick: "1gb", smoke: "256mb" };
+const VALUE_BYTES = 1024;
+/** Values are pieces of so many random bytes, so no block of a table shrinks. */
+const NOISE = randomBytes(32 * 1024 * 1024);
+const NOISE_STEP = 1_000_003;
+const CONNECTIONS = 4;
+const SAMPLED_KEYS = 2000;
+const LOOK_MS = 500;
+const PHASE_MS_MAX = 30 * 60_000;
+/** A disk has shrunk when its tables and log have less than this share of the data before the deletion. */
+const SHRUNK_SHARE = 0.75;
+const ROOM_FACTOR = 1.2;
+
+interface LifecycleFlags extends CommonFlags {
+  size?: string;
+  copyRate: string;
+  writerTimeout?: string;
+}
+
+interface Phase {
+  readonly name: string;
+  readonly seconds: number;
+  /** The longest wait of the steady load; 0 if that has not run. */
+  readonly longestMs: number;
+  /** Bytes of each node's directory. */
+  readonly peakBytes: readonly number[];
+  readonly endBytes: readonly number[];
+}
+
+const keyAt = (index: number) => `data:${index}`;
+
+function valueAt(index: number): Buffer {
+  const start = (index * NOISE_STEP) % (NOISE.length - VALUE_BYTES);
+  return NOISE.subarray(start, start + VALUE_BYTES);
+}
+
+function usedBytes({ options }: ServerProcess): number {
+  return [...diskUsage(options.directory).values()].reduce((sum, bytes) => sum + bytes, 0);
+}
+
+class Lifecycle {
+  readonly phases: Phase[] = [];
+  readonly #group: DkvGroup;
+  readonly #keyCount: number;
+  readonly #progress = new Progress();
+  #load: ConstantLoad | undefined = undefined;
+  #detail = "";
+
+  constructor(group: DkvGroup, keyCount: number) {
+    this.#group = group;
+    this.#keyCount = keyCount;
+  }
+
+  /** Returns the counts of the steady load. Throws Violation. */
+  async run() {
+    const firstEpoch = await this.#epoch();
+    await this.#phase("fill", async () => {
+      await this.#send(this.#keyCount, (index) => ["SET", keyAt(index), valueAt(index)]);
+      await this.#untilWhole();
+    });
+    const client = await openStockClient(
+      "ioredis",
+      this.#group.processes.map(({ port }) => port),
+    );
+    const load = new ConstantLoad(client, "steady:");
+    this.#load = load;
+    load.start();
+    await this.#phase("lost disk", () => this.#loseDisk());
+    await this.#requireEpoch(firstEpoch);
+    let secondEpoch = 0;
+    await this.#phase("killed primary", async () => {
+      const writer = await this.#group.writer();
+      await writer.crash();
+      await load.nextAcknowledgement();
+      secondEpoch = await this.#epoch();
+      await writer.launch(PHASE_MS_MAX);
+      await this.#untilWhole();
+    });
+    await this.#phase("deletion", () =>
+      this.#send(this.#keyCount / 2, (index) => ["DEL", keyAt(2 * index)]),
+    );
+    await this.#phase("shrinking", () => this.#untilShrunk());
+    await load.stop();
+    this.#progress.show("reading back", true);
+    const wrong = [
+      ...load.wrongReads,
+      ...(await load.readBack(client)),
+      ...(await this.#wrongKeys()),
+    ];
+    client.close();
+    this.#progress.done();
+    if (wrong.length > 0)
+      throw new Violation(`${wrong.length} lost or stale: ${wrong.slice(0, 5)}`);
+    await this.#requireEpoch(secondEpoch);
+    return { acknowledged: load.acknowledged.length, failed: load.failures.length };
+  }
+
+  async #phase(name: string, work: () => Promise<void>): Promise<void> {
+    const startMs = performance.now();
+    const { processes } = this.#group;
+    let peakBytes = processes.map(() => 0);
+    const look = (): number[] => {
+      const used = processes.map(usedBytes);
+      peakBytes = used.map((bytes, at) => Math.max(bytes, peakBytes[at]!));
+      this.#progress.show(`${name}: ${this.#detail}; disks ${used.map(bytesText).join(", ")}`);
+      return used;
+    };
+    this.#detail = "begins";
+    const timer = setInterval(look, LOOK_MS);
+    await work().finally(() => clearInterval(timer));
+    const endBytes = look();
+    const seconds = (performance.now() - startMs) / 1000;
+    this.phases.push({
+      name,
+      seconds,
+      longestMs: this.#load?.mark().longestMs ?? 0,
+      peakBytes,
+      endBytes,
+    });
+  }
+
+  /** REQUIRES: `count` is a multiple of CONNECTIONS. */
+  async #send(count: number, wordsOf: (index: number) => (string | Buffer)[]): Promise<void> {
+    const { port } = await this.#group.writer();
+    let next = 0;
+    const encode = (): Buffer => {
+      if (next % 1000 === 0) this.#detail = `${Math.floor((100 * next) / count)} %`;
+      return encodeCommand(wordsOf(next++));
+    };
+    await Promise.all(
+      Array.from({ length: CONNECTIONS }, () => pipeline(port, count / CONNECTIONS, encode)),
+    );
+  }
+
+  async #loseDisk(): Promise<void> {
+    const writer = await this.#group.writer();
+    const replica = this.#group.processes.find((node) => node !== writer)!;
+    await replica.crash();
+    rmSync(replica.options.directory, { recursive: true });
+    mkdirSync(replica.options.directory);
+    await replica.launch(PHASE_MS_MAX);
+    await this.#untilWhole();
+  }
+
+  async #untilWhole(): Promise<void> {
+    const ids = await Promise.all(
+      this.#group.processes.map(({ port }) => command(port, "CLUSTER", "MYID")),
+    );
+    await this.#until("the set is whole", async () => {
+      const fields = await info((await this.#group.writer()).port, "dkv");
+      const healing = readHealing(fields);
+      this.#detail = healing ? healingText(healing, "a node") : "replicas catch up";
+      // A node that has lost its disk may stay listed as a learner.
+      for (const [name, text] of fields)
+        if (
+          name.startsWith("cluster_replica") &&
+          text.startsWith("id=") &&
+          !ids.some((id) => text.includes(id))
+        )
+          fields.delete(name);
+      return hasAllCopies(fields);
+    });
+  }
+
+  #untilShrunk(): Promise<void> {
+    return this.#until("all disks have shrunk", async () => {
+      const all = await Promise.all(this.#group.processes.map(({ port }) => info(port, "dkv")));
+      const bytes = all.map(
+        (fields) => Number(fields.get("disk_tables_bytes")) + Number(fields.get("disk_log_bytes")),
+      );
+      const share = Math.max(...bytes) / (this.#keyCount * VALUE_BYTES);
+      this.#detail = `${share.toFixed(2)} of the data, until ${SHRUNK_SHARE}`;
+      return share < SHRUNK_SHARE;
+    });
+  }
+
+  async #until(what: string, isDone: () => Promise<boolean>): Promise<void> {
+    const deadlineMs = performance.now() + PHASE_MS_MAX;
+    while (!(await isDone())) {
+      if (performance.now() > deadlineMs) throw new Violation(`not in time: ${what}`);
+      await Bun.sleep(LOOK_MS);
+    }
+  }
+
+  /** Checks the number of keys, and the values of a sample. */
+  async #wrongKeys(): Promise<string[]> {
+    const { port } = await this.#group.writer();
+    const { acknowledged, failures } = this.#load!;
+    const extra = Number(await command(port, "DBSIZE")) - this.#keyCount / 2 - acknowledged.length;
+    const wrong = extra < 0 || extra > failures.length ? [`DBSIZE is off by ${extra}`] : [];
+    for (let sample = 0; sample < SAMPLED_KEYS; sample++) {
+      const index = (sample * NOISE_STEP) % this.#keyCount;
+      const wanted = index % 2 === 0 ? "-1" : valueAt(index).toString("latin1");
+      if ((await command(port, "GET", keyAt(index))) !== wanted) wrong.push(keyAt(index));
+    }
+    return wrong;
+  }
+
+  async #epoch(): Promise<number> {
+    return Number((await info((await this.#group.writer()).port, "dkv")).get("cluster_epoch"));
+  }
+
+  async #requireEpoch(wanted: number): Promise<void> {
+    const epoch = await this.#epoch();
+    if (epoch !== wanted)
+      throw new Violation(`a failover without a kill: epoch ${epoch}, not ${wanted}`);
+  }
+}
+
+function printPhases(phases: readonly Phase[], dataBytes: number): void {
+  const shares = (all: readonly number[]) =>
+    all.map((bytes) => (bytes / dataBytes).toFixed(2)).join("  ");
+  printTable(
+    `${bytesText(dataBytes)} of values on each of ${COPIES} nodes; disks as multiples of that`,
+    ["phase", "seconds", "longest wait, ms", "peak of each disk", "at the end"],
+    phases.map(({ name, seconds, longestMs, peakBytes, endBytes }) => [
+      name,
+      seconds.toFixed(0),
+      longestMs === 0 ? "-" : longestMs.toFixed(0),
+      shares(peakBytes),
+      shares(endBytes),
+    ]),
+  );
+}
+
+async function lifecycle(flags: LifecycleFlags): Promise<number> {
+  requireZookeeper();
+  const options = {
+    ...commonOptions(flags),
+    size: flags.size ?? SIZES[sizeOf(flags)],
+    copyRate: flags.copyRate,
+  };
+  const keyCount =
+    2 * CONNECTIONS * Math.ceil(sizeBytes(options.size) / VALUE_BYTES / (2 * CONNECTIONS));
+  const dataBytes = keyCount * VALUE_BYTES;
+  const workspace = await Workspace.open(options);
+  const { bavail, bsize } = statfsSync(workspace.root);
+  const neededBytes = ROOM_FACTOR * COPIES * dataBytes;
+  if (bavail * bsize < neededBytes)
+    throw new SetupError(
+      `this needs ${bytesText(neededBytes)} of disk: lower --size, or choose another --dir`,
+    );
+  const settings = { fsync: "everysec", maxmemory: options.maxmemory } as const;
+  const timeout =
+    flags.writerTimeout === undefined ? [] : ["--cluster-writer-timeout", flags.writerTimeout];
+  const group = await DkvGroup.start(workspace, settings, [
+    "--cluster-checkpoint-rate",
+    options.copyRate,
+    ...timeout,
+  ]);
+  const run = new Lifecycle(group, keyCount);
+  const load = await run.run().finally(() => printPhases(run.phases, dataBytes));
+  console.log(
+    `${load.acknowledged} steady writes, none lost; ${load.failed} commands failed; one failover`,
+  );
+  await Promise.all(group.processes.map((node) => node.crash()));
+  await group.stop();
+  const { busyCoresBefore } = workspace;
+  await saveResults(
+    {
+      benchmark: "lifecycle",
+      busyCoresBefore,
+      settings: options,
+      budgets: [],
+      phases: run.phases,
+      load,
+    },
+    { path: options.out, isLocal: options.isLocal },
+  );
+  return 0;
+}
+
+export const lifecycleCommand = benchmarkCommand("lifecycle", {
+  maxmemory: "1gb",
+  hasTarget: false,
+})
+  .description("the disks of a replica set through a lost disk, a failover and a large deletion")
+  .option("--size <size>", "data on each node (default: 12gb, or 1gb with --quick)")
+  .option("--copy-rate <size>", "cluster-checkpoint-rate; 0 is no limit", "0")
+  .option("--writer-timeout <ms>", "cluster-writer-timeout, for a busy machine")
+  .action(exitAfter(lifecycle));
