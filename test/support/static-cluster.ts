@@ -70,6 +70,7 @@ export class FakeReplication implements Replication {
     topology.onChange(() => this.tell());
   }
 
+  isEmpty = false;
   hearsWriter = true;
 
   get isServing(): boolean {

@@ -123,6 +123,28 @@ describe("concernsOf", () => {
     ]);
   });
 
+  test("a set that heals says how far its next member is, or why that takes no copy", () => {
+    const nodeId = cluster({}).nodes.find(({ address }) => address === "a2")!.id;
+    const progress = {
+      nodeId,
+      lackingCount: 1,
+      doneBytes: 256,
+      totalBytes: 1024,
+      secondsLeft: 30,
+      isSlowing: false,
+    };
+    const a2 = {
+      ...having({ copyRefusal: { reason: "disk", lackingBytes: 2048 } }),
+      role: "learner",
+    } as const;
+    const saidOf = (reason: "copying" | "refused") =>
+      said(cluster({ a0: having({ healing: { ...progress, reason } }), a2 }));
+    expect([...saidOf("copying"), ...saidOf("refused")]).toEqual([
+      "warn: Set A lacks a copy: a2 receives a copy, 25 % of 1.0 KiB, 30s left.",
+      "warn: Set A lacks a copy: a2 takes no copy. Free 2.0 KiB on its disk.",
+    ]);
+  });
+
   test("a learner is no copy", () => {
     expect(said(cluster({ a2: { role: "learner" } }))[0]).toContain("it has 2 of 3");
   });

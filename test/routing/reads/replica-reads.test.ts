@@ -307,6 +307,9 @@ describe.each(["plain", "sharded"] as const)("a replica of a %s cluster", (mode)
     expect([await read(), await read("CLIENT READS CONFIRMED")]).toEqual([HERE, THERE]);
     configure("replica-reads", "stale");
     expect([await read(), await read("CLIENT READS CONFIRMED")]).toEqual([HERE, THERE]);
+    replica().replication.isEmpty = true;
+    expect(await read()).not.toBe(HERE);
+    replica().replication.isEmpty = false;
     configure("replica-reads", "confirmed");
     expect(await read()).toBe(THERE);
     configure("replica-serve-stale-data", "no");

@@ -39,7 +39,7 @@ test("DiskSpace takes back the space of absent nodes, the backup, an export and 
   while (log.writtenIndex < 300) {
     await store.runUnit(() => {
       store.select(key, 0, key.length);
-      store.strings.put(value, 0, 1, 0);
+      store.strings.put(value, 0, value.length, 0);
     });
     pipeline.endTurn();
   }

@@ -94,7 +94,7 @@ const SET_RULES: readonly Rule<SetState>[] = [
   },
   {
     tone: "warn",
-    says: ["lacks a member", "lack a member"],
+    says: ["lacks a copy", "lack a copy"],
     advice: "The node becomes a member by itself when it has all data.",
     finds: healingDetail,
   },
