@@ -167,7 +167,7 @@ export class CheckpointReceiver {
     const refusal = this.#refusalOf(offer);
     if (refusal === undefined) this.#begin(from, offer, nowMs);
     else if (refusal.reason === "old-copy" && this.#options.mayDropData(offer.epoch))
-      this.#dropData(offer);
+      this.#dropData(from, offer, refusal);
     else this.#refuse(from, offer, refusal);
   }
 
@@ -179,14 +179,16 @@ export class CheckpointReceiver {
   }
 
   /** Empties the store, unless its log is busy. The writer repeats its offer. REQUIRES: #isNeeded(offer). */
-  #dropData({ bytes }: CheckpointOffer): void {
+  #dropData(from: string, offer: CheckpointOffer, { lackingBytes }: CopyRefusal): void {
     const { fileSystem, directory, member, logger, storedBytes } = this.#options;
-    const fields = { bytes, droppedBytes: storedBytes() };
+    const fields = { bytes: offer.bytes, droppedBytes: storedBytes() };
     const nothing = { install: () => dropData(fileSystem, directory) };
     this.#isDropping = member()!.install(nothing, () => {
       this.#isDropping = false;
       logger.warn(fields, "dropped its outdated data to make room for a checkpoint");
     });
+    // The log stays busy while a flush has no room.
+    if (!this.#isDropping) this.#refuse(from, offer, { reason: "disk", lackingBytes });
   }
 
   #begin(from: string, offer: CheckpointOffer, nowMs: number): void {

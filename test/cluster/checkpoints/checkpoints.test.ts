@@ -432,6 +432,7 @@ test("A node drops its data only if that makes the room, it needs the checkpoint
   expect(outcomeOf({})).toBe("dropped");
   expect(outcomeOf({ mayDrop: false })).toEqual({ reason: "old-copy", lackingBytes: 50 * KIB });
   expect(outcomeOf({ storedBytes: 40 * KIB })).toEqual({ reason: "disk", lackingBytes: 10 * KIB });
+  expect(outcomeOf({ busyTimes: 1 })).toEqual({ reason: "disk", lackingBytes: 50 * KIB });
   expect(outcomeOf({ isNeeded: () => false })).toBeUndefined();
   expect(outcomeOf({ freeBytes: 1 << 30, bytesPerSecond: 1 })).toBeUndefined();
 });
