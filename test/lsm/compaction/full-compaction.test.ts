@@ -12,8 +12,7 @@ const KEYS = 600;
 const TABLE_BYTES = 4096;
 const SPARE_BYTES = 2 << 20;
 
-async function open() {
-  const fileSystem = new MemoryFileSystem();
+function reopen(fileSystem: MemoryFileSystem, compression: "none" | "zstd") {
   const executor = new InlineExecutor(fileSystem, { stepwise: true });
   const { lsm, errors } = openLsm({
     fileSystem,
@@ -23,7 +22,7 @@ async function open() {
       blockBytes: 256,
       targetTableBytes: TABLE_BYTES,
       levelBaseBytes: 8 * TABLE_BYTES,
-      compression: "none",
+      compression,
     },
   });
   /** Lets time pass and jobs advance until `work` is done. */
@@ -49,6 +48,12 @@ async function open() {
       });
     return finish(lsm.flush([arena.source()], new Float64Array(STORED_SLOT_COUNT)));
   };
+  return { lsm, finish, flush };
+}
+
+async function open(compression: "none" | "zstd" = "none") {
+  const fileSystem = new MemoryFileSystem();
+  const { lsm, finish, flush } = reopen(fileSystem, compression);
   await flush(KEYS);
   await finish(lsm.compactAll());
   await flush(KEYS / 10);
@@ -82,6 +87,15 @@ test("a full compaction on a tight disk does the steps that fit, and asks for no
   fileSystem.capacityBytes += 10 * TABLE_BYTES;
   expect(await finish(lsm.compactFully())).toBe("no-room");
   expect(oldCount()).toBe(lsm.tables.length - lsm.info.levels[6]!.tables);
+});
+
+test("a full compaction that makes tables larger stops before it fills the disk", async () => {
+  const { fileSystem, ...packed } = await open("zstd");
+  await packed.finish(packed.lsm.compactFully());
+  await packed.finish(packed.lsm.close());
+  fileSystem.capacityBytes = 3 * SPARE_BYTES;
+  const { lsm, finish } = reopen(fileSystem, "none");
+  expect(await finish(lsm.compactFully())).toBe("no-room");
 });
 
 test("a full compaction leaves out a damaged table, and says so", async () => {

@@ -85,6 +85,12 @@ test.each([MEDIUM, LARGE])(
   60_000,
 );
 
+test("overwrites, which leave old values, keep level 0 flatter than new keys do", () => {
+  expect(new SizedStore({ ...MEDIUM, keyBytes: 20 * GIB }).run(60 * GIB).most.depth).toBeLessThan(
+    48,
+  );
+}, 60_000);
+
 test("four Workers take overwrites more than twice as fast as one", () => {
   const seconds = (workers: number) =>
     new SizedStore({ ...MEDIUM, keyBytes: 10 * GIB, workers }).run(30 * GIB).rates.length;
