@@ -36,7 +36,7 @@ async function play(seed: number, diskBytes: number): Promise<number> {
     await new Promise(setImmediate);
   };
   const expectModelAfter = async (work: Promise<unknown>) => {
-    while (Bun.peek.status(work) === "pending") await step();
+    while (Bun.peek.status(work) === "pending" && errors.length === 0) await step();
     const found = new Map<string, string>();
     const records = lsm.iterator();
     for (records.seek(0); records.isValid(); records.next())
