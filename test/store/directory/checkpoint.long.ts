@@ -4,6 +4,8 @@
  * many worlds are played, DKV_CHECKPOINT_SEED where they begin.
  */
 
+import { NAMES_FORMAT } from "../../../src/base/record/formats.ts";
+import { decodeFooter, FOOTER_BYTES } from "../../../src/lsm/table/table-format.ts";
 import { describe, expect, test } from "bun:test";
 import { EpochTable } from "../../../src/cluster/replication/epoch-table.ts";
 import type { Checkpoint } from "../../../src/store/directory/checkpoint.ts";
@@ -40,6 +42,7 @@ async function worldWithTables(seed: number, hasWideUnits = true): Promise<World
   const world = new World(optionsOf(seed));
   world.hasWideUnits = hasWideUnits;
   await world.open();
+  if (seed % 2 === 1) partsOf(world.writer.session.store).log.raiseFormat(NAMES_FORMAT);
   for (let i = 0; i < STEPS; i++) await step(world);
   await world.converge();
   await world.writer.session.flush();
@@ -189,10 +192,20 @@ function identityOf(image: DiskImage): DiskImage {
   return new Map([[path, image.get(path)!]]);
 }
 
+function flipNames(image: Map<string, Uint8Array>): void {
+  for (const [path, bytes] of image) {
+    if (!path.endsWith(".table")) continue;
+    const footer = decodeFooter(bytes.subarray(-FOOTER_BYTES), path, bytes.length);
+    const at = footer.fingerprints.offset - 1;
+    if (footer.nameBlockCount > 0) image.set(path, bytes.with(at, bytes[at]! ^ 1));
+  }
+}
+
 describe("A checkpoint is refused, and the directory stays as it is,", () => {
   const damages: [string, (image: Map<string, Uint8Array>) => void][] = [
     ["when a table is cut short", (image) => shorten(image, ".table")],
     ["when a byte of a table is another one", (image) => flip(image, ".table")],
+    ["when a byte of a name block is another one", flipNames],
     ["when a byte of the manifest is another one", (image) => flip(image, "MANIFEST-000001")],
     ["when a byte of the frame is another one", (image) => flip(image, ".log")],
     ["when the frame is cut short", (image) => shorten(image, ".log")],
