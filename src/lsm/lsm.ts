@@ -59,6 +59,8 @@ export interface LevelInfo {
 
 export interface LsmInfo {
   readonly levels: readonly LevelInfo[];
+  /** Bytes of all tables before compression. */
+  readonly plainBytes: number;
   readonly isCompacting: boolean;
   readonly runningCompactions: number;
   readonly pendingCompactionBytes: number;
@@ -209,6 +211,7 @@ export class Lsm {
         bytes: tables.reduce((sum, table) => sum + table.bytes, 0),
         records: tables.reduce((sum, table) => sum + table.recordCount, 0),
       })),
+      plainBytes: this.#tables.version.plainBytes,
       ...this.#compactor.counters,
       flushBytesWritten: this.#flushBytesWritten,
       flushCount: this.#flushCount,

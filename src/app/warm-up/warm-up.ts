@@ -57,10 +57,8 @@ export class WarmUp {
   #isDue({ statistics }: MeasuredStore): boolean {
     if (process.platform !== "linux" || this.#parts.config.get("engine-warm-up-ms") === 0)
       return false;
-    const tableBytes = statistics.tables.levels.reduce((sum, level) => sum + level.bytes, 0);
-    return (
-      tableBytes + statistics.log.bytes >= DATA_BYTES_MIN && this.#roomBytes >= BEGIN_ROOM_BYTES
-    );
+    const dataBytes = statistics.tables.plainBytes + statistics.log.bytes;
+    return dataBytes >= DATA_BYTES_MIN && this.#roomBytes >= BEGIN_ROOM_BYTES;
   }
 
   get #roomBytes(): number {

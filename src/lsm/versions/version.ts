@@ -17,6 +17,7 @@ import {
   totalBytes,
   type VersionState,
 } from "../manifest/version-edit.ts";
+import { plainBytesOf } from "../table/table-format.ts";
 import { FindStatus, type TableReader } from "../table/table-reader.ts";
 import { RunIterator } from "./run-iterator.ts";
 
@@ -47,6 +48,8 @@ export class Version {
   readonly state: VersionState;
   /** Sum of the sizes of the tables. */
   readonly bytes: number;
+  /** The same before compression. */
+  readonly plainBytes: number = 0;
   readonly handles: ReadonlyMap<number, TableHandle>;
   /** The table in which find() has last met a cold block. */
   coldReader: TableReader | undefined = undefined;
@@ -63,6 +66,7 @@ export class Version {
     this.state = state;
     this.bytes = state.levels.reduce((sum, tables) => sum + totalBytes(tables), 0);
     this.handles = handles;
+    for (const { reader } of handles.values()) this.plainBytes += plainBytesOf(reader.properties);
     this.#runs = [
       ...level0Runs(state.levels[0]!),
       ...state.levels.slice(1).filter((tables) => tables.length > 0),

@@ -10,7 +10,7 @@ const MIB = 1 << 20;
 
 function storeOf(bytes: number): Store {
   const half = { bytes: bytes / 2 };
-  return { statistics: { tables: { levels: [half] }, log: half } } as unknown as Store;
+  return { statistics: { tables: { plainBytes: bytes / 2 }, log: half } } as unknown as Store;
 }
 
 /** A node with 192 MiB, whose rehearsal would never end by itself. */

@@ -33,6 +33,7 @@ test("tables get their later format when there is some data and all nodes read i
   expect(log.openIndex, "a frame tells the replicas").toBeGreaterThan(openIndex);
   await lsm.waitIdle();
   expect(lsm.bytes).toBeLessThan(RAISED_BYTES_MIN / 10);
+  expect(lsm.info.plainBytes).toBeGreaterThan(RAISED_BYTES_MIN);
 });
 
 test("a log takes the format of its tables, though no frame has it", async () => {
