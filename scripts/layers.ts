@@ -60,7 +60,16 @@ const LAYOUT: Layout = {
       "upkeep",
       "check repair",
     ],
-    search: ["shared", "text vectors", "index", "caches", "query", "plans", "aggregate"],
+    search: [
+      "shared",
+      "text vectors",
+      "expressions",
+      "index",
+      "caches",
+      "query",
+      "plans",
+      "aggregate",
+    ],
     commands: [
       "shared",
       "access admin bloom cluster collections connection dump feed json keys pubsub scripts search streams strings transactions",

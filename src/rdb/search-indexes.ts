@@ -60,7 +60,13 @@ const CASE_SENSITIVE = 0x1;
 const Algorithm = { FLAT: 0, HNSW: 1, TIERED: 2 } as const;
 const VECTOR_TYPES = ["FLOAT32", "FLOAT64", "BFLOAT16", "FLOAT16"];
 const METRICS = ["L2", "IP", "COSINE"];
-const ENGLISH = 0;
+/** By their number. */
+const LANGUAGES =
+  `english arabic basque catalan chinese danish dutch finnish french german greek hindi hungarian italian indonesian irish
+  lithuanian nepali norwegian portuguese romanian russian spanish swedish tamil turkish armenian serbian yiddish`.split(
+    /\s+/,
+  );
+const LACKING_LANGUAGES = /^(basque|catalan|chinese|yiddish|number)/;
 
 type Item = number | string;
 
@@ -127,9 +133,15 @@ class IndexParser {
   #rule(): string[] {
     const words = ["ON", this.#text(), "PREFIX", ...counted(this.#texts())];
     for (const option of ["FILTER", "LANGUAGE_FIELD", "SCORE_FIELD", "PAYLOAD_FIELD"])
-      this.#lack(option, this.#texts().length > 0);
+      for (const value of this.#texts()) {
+        this.#lack(option, option === "LANGUAGE_FIELD" || option === "PAYLOAD_FIELD");
+        words.push(option, value);
+      }
     words.push("SCORE", `${this.#number()}`);
-    this.#lack("a LANGUAGE other than English", this.#number() !== ENGLISH);
+    const number = this.#number();
+    const language = LANGUAGES[number] ?? `number ${number}`;
+    this.#lack(`LANGUAGE ${language}`, LACKING_LANGUAGES.test(language));
+    if (language !== "english") words.push("LANGUAGE", language);
     if (this.#version >= Version.INDEX_ALL) this.#number();
     return words;
   }

@@ -42,8 +42,8 @@ test.each([
 });
 
 test.each<[string, string | RegExp, string]>([
-  ["FILTER", "j:~ 0", "j:~ 1 @a>1~"],
-  ["a LANGUAGE other than English", "1.0 0", "1.0 9"],
+  ["LANGUAGE_FIELD", "j:~ 0 0", "j:~ 0 1 a~"],
+  ["LANGUAGE chinese", "1.0 0", "1.0 4"],
   ["PHONETIC", "1 2 -1", "1 8 -1"],
   ["GEOSHAPE", "8 0 -1 7 ~", "32 0 -1 1"],
   ["SVS-VAMANA", "8 2 1", "8 2 3"],
@@ -53,6 +53,21 @@ test.each<[string, string | RegExp, string]>([
 ])("an index with %s names it, and the next index is read", (option, from, to) => {
   const indexes = read(23, JSON_INDEX.replace(from, to), HASH_INDEX)!;
   expect(indexes.map(({ lacking }) => lacking)).toEqual([[option], []]);
+});
+
+const withRules = (language: number) =>
+  JSON_INDEX.replace("j:~ 0 0 0", "j:~ 1 @a>1~ 0 1 $.s~").replace("1.0 0", `1.0 ${language}`);
+
+test("an index keeps FILTER, SCORE_FIELD and each language that dkv has", () => {
+  expect(read(23, withRules(9))![0]!.words.join(" ")).toContain(
+    "FILTER @a>1 SCORE_FIELD $.s SCORE 1 LANGUAGE german",
+  );
+  const all = read(23, ...Array.from({ length: 40 }, (_, language) => withRules(language)))!;
+  const entries = indexEntries(
+    all.filter(({ lacking }) => lacking.length === 0),
+    1,
+  );
+  expect(entries.filter(({ definition }) => definition?.language)).toHaveLength(24);
 });
 
 test("readIndexes gives up on a later version, and early on long data", () => {
@@ -65,7 +80,7 @@ test("readIndexes gives up on a later version, and early on long data", () => {
 test(
   "damaged data gives definitions or an obstacle",
   () => {
-    const sample = joined(indexData(23, JSON_INDEX, HASH_INDEX));
+    const sample = joined(indexData(23, withRules(9), HASH_INDEX));
     const change = fc.tuple(fc.integer({ min: ID_BYTES, max: sample.length - 1 }), fc.nat(255));
     const property = fc.property(fc.array(change, { minLength: 1, maxLength: 3 }), (changes) => {
       const bytes = Buffer.from(sample);

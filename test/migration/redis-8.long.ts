@@ -150,11 +150,11 @@ test.each(WAYS)(
     await until("both are indexed", async () =>
       Bun.deepEquals(await ask(node!, ...QUERIES), FOUND),
     );
-    const filtered = copyOf(indexed(HASH_INDEX.replace("p:~ 0", "p:~ 1 @a>1~")));
-    expect(await importBy(way, filtered)).toMatch(
-      /^stopped.*index "i": dkv lacks FILTER.*skip indexes/s,
+    const lacking = copyOf(indexed(HASH_INDEX.replace("p:~ 0 0", "p:~ 0 1 a~")));
+    expect(await importBy(way, lacking)).toMatch(
+      /^stopped.*index "i": dkv lacks LANGUAGE_FIELD.*skip indexes/s,
     );
-    expect(await importBy(way, filtered, "indexes")).toMatch(/^done.*docs/s);
+    expect(await importBy(way, lacking, "indexes")).toMatch(/^done.*docs/s);
     expect(await ask(node!, "FT._LIST", "DBSIZE")).toEqual([[], 2]);
     const heavy = copyOf(indexed(HASH_INDEX.replace("1.0", "9999999.0")));
     expect(await importBy(way, heavy)).toMatch(/^stopped.*"i".*WEIGHT/s);
@@ -169,7 +169,7 @@ test.each(WAYS)(
       ]);
       expect(`${dry.status} ${dry.stdout}`).toMatch(/^1 .*"i".*WEIGHT/s);
     }
-    for (const copy of [filtered, heavy, copyOf(indexed("unknown~ layout~"))]) {
+    for (const copy of [lacking, heavy, copyOf(indexed("unknown~ layout~"))]) {
       expect(await importBy(way, copy, "modules")).toStartWith("done");
       expect(await ask(node!, "FT._LIST", "DBSIZE")).toEqual([[], 2]);
     }

@@ -33,6 +33,7 @@ interface Question {
 }
 
 const INDEXES = ["HASH", "JSON"] as const;
+const JSON_RULES = ["FILTER", "@n!=3", "SCORE_FIELD", "$.n"];
 const GROUPS = 30;
 /** The keys of a group have one slot. The last one is in no index. */
 const keysOf = (group: number) =>
@@ -109,6 +110,8 @@ function randomQuestion(random: SimRandom, index: IndexName): Question {
     "q",
     blobOf([x, y]),
   ];
+  const isIndexed = ({ n }: PlainDocument) =>
+    typeof n !== "string" && (index === "HASH" || n !== 3);
   const numberOf = ([, { n }]: Documents[number]) => Number(n ?? -1e300);
   const { expected, ...question } = random.pick<Question>([
     {
@@ -160,8 +163,7 @@ function randomQuestion(random: SimRandom, index: IndexName): Question {
   ]);
   return {
     ...question,
-    expected: (all) =>
-      expected(all.filter(([, each]) => typeof each.n !== "string" && matches(each))),
+    expected: (all) => expected(all.filter(([, each]) => isIndexed(each) && matches(each))),
   };
 }
 
@@ -199,6 +201,7 @@ export class SearchModel {
       "PREFIX",
       "1",
       "d:",
+      ...(name === "JSON" ? JSON_RULES : []),
       "SCHEMA",
       ...schemaOf(name === "JSON"),
     ]);

@@ -160,11 +160,37 @@ test("DD deletes the documents of all sets", async () => {
   expect(await ask(client, "FT.DROPINDEX pair DD", "KEYS p:*")).toEqual(["+OK\r\n", "*0\r\n"]);
 });
 
+test("DD spares a key that has arrived, is unread, and will not pass FILTER", async () => {
+  const keys = [0, 1].map((at) => fixture.cluster.keyOf(0, at, "u:"));
+  await ask(client, "FT.CREATE some PREFIX 1 u: FILTER @n>0 SKIPINITIALSCAN SCHEMA n NUMERIC");
+  const { moves } = fixture.cluster.writer(0).store.slots;
+  const importing = spyOn(moves, "isImporting").mockReturnValue(true);
+  await ask(client, ...keys.map((key, n) => `HSET ${key} n ${n}`), "FT.DROPINDEX some DD");
+  importing.mockRestore();
+  expect(await ask(client, ...keys.map((key) => `EXISTS ${key}`))).toEqual([":1\r\n", ":0\r\n"]);
+});
+
 test("FLUSHALL at one set drops the indexes of the other, too", async () => {
   await ask(await fixture.connect(1), "FLUSHALL");
   fixture.cluster.tellAll();
   await until("no index is left", async () => (await ask(client, "FT._LIST"))[0] === "*0\r\n");
 });
+
+test.each(["LANGUAGE german", "FILTER 1", "SCORE_FIELD s"])(
+  "%s is refused beside a node of 0.7.0",
+  async (option) => {
+    const { cluster } = fixture;
+    cluster.oldVersion = "0.7.0";
+    cluster.oldNodes.add(cluster.writer(1).id);
+    cluster.tellAll();
+    const creations = [option, "LANGUAGE english"].map(
+      (each) => `FT.CREATE late ${each} SCHEMA t TAG`,
+    );
+    const replies = await ask(client, ...creations, "FT.DROPINDEX late");
+    cluster.oldVersion = "0.1.0";
+    expect(replies).toEqual([expect.stringMatching(/^-ERR .*0\.7\.0/), "+OK\r\n", "+OK\r\n"]);
+  },
+);
 
 test("no index is created while a node is too old for it", async () => {
   fixture.cluster.oldNodes.add(fixture.cluster.writer(1).id);

@@ -303,8 +303,9 @@ export class StaticCluster {
   readonly links: ClusterLinks;
   /** Slots that are on the move: nobody answers for them. */
   readonly heldSlots = new Set<number>();
-  /** Nodes whose dkv has no collections yet. Shown with the next change. */
+  /** Nodes with `oldVersion`. Shown with the next change. */
   readonly oldNodes = new Set<string>();
+  oldVersion = "0.1.0";
   /** Nodes that no other one has a link to. */
   readonly unlinked = new Set<string>();
   /** What CLUSTER FAILOVER TAKEOVER answers; undefined: OK. */
@@ -431,7 +432,7 @@ export class StaticCluster {
           hostname: "",
           health: "online",
           ...(this.#isVersioned ? { version: DKV_VERSION } : {}),
-          ...(this.oldNodes.has(id) ? { version: "0.1.0" } : {}),
+          ...(this.oldNodes.has(id) ? { version: this.oldVersion } : {}),
         }),
       );
       const slots: { start: number; end: number }[] = [];

@@ -22,7 +22,11 @@ export const FORMATS: readonly FormatRow[] = [
   { format: 4, since: "0.4.0", brings: "feeds and released entries of streams" },
   { format: 5, since: "0.6.0", brings: "JSON documents and Bloom filters" },
   { format: 6, since: "0.7.0", brings: "search indexes" },
-  { format: 7, since: "0.8.0", brings: "tables with names apart from values" },
+  {
+    format: 7,
+    since: "0.8.0",
+    brings: "tables with names apart from values, or indexes with LANGUAGE, FILTER or SCORE_FIELD",
+  },
 ];
 
 /** Libraries of functions are records of this format. */

@@ -92,3 +92,9 @@ export function formatShortest(value: number): string {
 
 const withoutZeros = (text: string): string =>
   text.includes(".") ? text.replace(/\.?0+$/, "") : text;
+
+/** Returns undefined if the text is no number. */
+export function numberOfText(text: string): number | undefined {
+  const number = text === "" ? undefined : parseDouble(text);
+  return Number.isNaN(number) ? undefined : number;
+}

@@ -41,7 +41,7 @@ const UNANSWERED = new CommandError(
 interface OpenCursor extends CursorResult {
   readonly id: number;
   readonly owner: string | undefined;
-  readonly definition: IndexDefinition;
+  readonly definition: Pick<IndexDefinition, "name" | "prefixes">;
   heldBytes: number;
   timer: Timer | undefined;
 }
@@ -49,6 +49,10 @@ interface OpenCursor extends CursorResult {
 /** Forwarded commands do not name a user with all rights, so such users count as one. */
 const ownerOf = ({ user }: Client) => (user.isUnrestricted ? undefined : user.name);
 const tagOf = (nodeId: string): number => Bun.hash.xxHash32(nodeId) % TAGS;
+
+function bytesAfter({ rows, definition }: OpenCursor, page: CursorPage): number {
+  return definition.prefixes.reduce((sum, { length }) => sum + length, rows.heldAfter(page));
+}
 
 /** The cursors of one node. */
 class CursorTable {
@@ -81,7 +85,7 @@ class CursorTable {
   /** Keeps the rows after the page, if there are any. */
   advance(cursor: OpenCursor, page: CursorPage): void {
     this.close(cursor);
-    cursor.heldBytes = cursor.rows.heldAfter(page);
+    cursor.heldBytes = bytesAfter(cursor, page);
     cursor.rows.drop(page);
     if (cursor.rows.bytes > 0) this.#keep(cursor);
   }
@@ -116,7 +120,7 @@ function replyPage({ server, reply }: CommandContext, cursor: OpenCursor, page: 
 /** Writes the reply of FT.AGGREGATE WITHCURSOR. */
 export function openCursor(
   context: CommandContext,
-  definition: IndexDefinition,
+  { name, prefixes }: IndexDefinition,
   result: CursorResult,
 ): void {
   if (isNested(context)) throw NOT_NESTED;
@@ -124,9 +128,17 @@ export function openCursor(
   const table = tableOf(context.server);
   const owner = ownerOf(context.client);
   const page = rows.page(count);
-  if (page.bytes < rows.bytes) table.admit(owner, rows.heldAfter(page));
-  const id = table.nextId();
-  replyPage(context, { ...result, id, owner, definition, heldBytes: 0, timer: undefined }, page);
+  const definition = { name, prefixes };
+  const cursor = {
+    ...result,
+    id: table.nextId(),
+    owner,
+    definition,
+    heldBytes: 0,
+    timer: undefined,
+  };
+  if (page.bytes < rows.bytes) table.admit(owner, bytesAfter(cursor, page));
+  replyPage(context, cursor, page);
 }
 
 /** Returns the member `cursor_stats` of FT.INFO. */

@@ -111,6 +111,8 @@ function deleteSome(store: Store, name: string, first: number): boolean {
   for (let document = first; document < first + UNIT_DOCUMENTS; document++) {
     const head = index.open().headOf(document);
     if (head === undefined || index.isDead(document)) continue;
+    // FILTER has not been applied to an unread document yet.
+    if (head.digest === "" && !index.openFiltered(head.key)) continue;
     if (index.reader.find(head.key, index.definition.isJson) && store.remove())
       store.announce("del");
   }

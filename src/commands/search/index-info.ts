@@ -2,7 +2,7 @@
 
 import type { CommandContext } from "../../execution/handler.ts";
 import type { ReplyWriter } from "../../resp/reply-writer.ts";
-import { definitionsOf, type IndexField } from "../../search/index/catalog.ts";
+import { definitionsOf, type IndexField, scoreFieldOf } from "../../search/index/catalog.ts";
 import { indexesOf } from "../../search/index/indexes.ts";
 import type { IndexFailure } from "../../search/index/search-index.ts";
 import { positionsOf } from "../../store/keyspace/scan.ts";
@@ -144,7 +144,9 @@ export function info(context: CommandContext): void {
   const definition = definitionOf(context, request.latin1(1));
   if (definition === undefined) throw UNKNOWN_INDEX;
   requireRights(context, definition);
-  const { name, isJson, prefixes, score, fields, stopWords, language } = definition;
+  const { name, isJson, prefixes, score, filter, stopWords, language } = definition;
+  const fields = definition.fields.filter(({ isScore }) => !isScore);
+  const scoreField = scoreFieldOf(definition);
   const sets = isAnsweredHere(context)
     ? [figuresOf(store, name)]
     : store.prepare(() => figuresOfSets(context, name), "figures");
@@ -156,8 +158,10 @@ export function info(context: CommandContext): void {
     index_definition: {
       key_type: isJson ? "JSON" : "HASH",
       prefixes: [...prefixes],
+      ...(filter !== undefined && { filter: filter.source }),
       ...(language !== undefined && { default_language: language }),
       default_score: double(score),
+      ...(scoreField !== undefined && { score_field: scoreField.identifier }),
     },
     attributes: fields.map((field) => attributeOf(field, reply.protocol)),
     num_docs: sumOf("count"),

@@ -8,7 +8,7 @@ import type { IndexDefinition } from "../../search/index/catalog.ts";
 
 export function hasRights(
   { client: { user }, request }: CommandContext,
-  { prefixes }: IndexDefinition,
+  { prefixes }: Pick<IndexDefinition, "prefixes">,
   rights = READ,
 ): boolean {
   return (
@@ -19,7 +19,7 @@ export function hasRights(
 /** Logs a denial, and throws its error. */
 export function requireRights(
   context: CommandContext,
-  definition: IndexDefinition,
+  definition: Pick<IndexDefinition, "prefixes">,
   rights = READ,
 ): void {
   if (hasRights(context, definition, rights)) return;

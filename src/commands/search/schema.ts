@@ -1,4 +1,5 @@
 /** Parses the arguments of FT.CREATE and FT.ALTER into the definition of an index. */
+
 import { CommandError } from "../../base/reply-errors.ts";
 import {
   FIELD_FLAGS,
@@ -10,8 +11,9 @@ import {
   type VectorSettings,
   WEIGHT_MAX,
 } from "../../search/index/catalog.ts";
+import { parseFilter } from "../../search/index/document-filter.ts";
 import { SearchArguments } from "../../search/plans/search-arguments.ts";
-import { unsupported } from "../../search/query/query-text.ts";
+import { unsupported } from "../../search/text/query-text.ts";
 import { folded } from "../../search/text/words.ts";
 import { parsePath } from "../../store/types/json/path.ts";
 
@@ -46,13 +48,22 @@ export function parseDefinition(
   }
   if (draft.language === "english") delete draft.language;
   if (draft.prefixes.length === 0) draft.prefixes = [""];
-  return { ...draft, fields: withFields(words, draft) };
+  if (draft.isJson) for (const { identifier } of draft.fields) parsePath(identifier);
+  draft.fields = withFields(words, draft);
+  if (draft.filter !== undefined) draft.filter = parseFilter(draft.filter.source, draft);
+  return draft;
+}
+
+function scoreField(identifier: string): IndexField {
+  return { type: "NUMERIC", number: 0, identifier, name: "", flags: ["NOINDEX"], isScore: true };
 }
 
 function takeIndexOption(words: SearchArguments, draft: Draft<IndexDefinition>): void {
   if (words.take("ON")) draft.isJson = words.oneOf(["HASH", "JSON"]) === "JSON";
   else if (words.take("PREFIX")) draft.prefixes = words.list(PREFIXES_MAX).rest;
   else if (words.take("SCORE")) draft.score = words.number(0, 1);
+  else if (words.take("SCORE_FIELD")) draft.fields = [scoreField(words.text())];
+  else if (words.take("FILTER")) draft.filter = { source: words.text(), properties: [] };
   else if (words.take("STOPWORDS")) draft.stopWords = words.list().rest.map(folded);
   else if (words.take("LANGUAGE")) draft.language = words.language();
   else if (words.take("SKIPINITIALSCAN")) draft.skipsScan = true;

@@ -2,9 +2,11 @@
 
 import { lowerCase } from "../../base/bytes/byte-text.ts";
 import { CommandError } from "../../base/reply-errors.ts";
+import { numberOfText } from "../../base/text/double.ts";
 import type { Steps } from "../../store/jobs/job.ts";
+import { parseExpression } from "../expressions/expressions.ts";
+import { type RowValue, ShownValue, type ValueRow } from "../expressions/row-values.ts";
 import { findField, type IndexDefinition, type IndexField } from "../index/catalog.ts";
-import { numberOfText } from "../index/terms.ts";
 import {
   LOADED_WORDS_MAX,
   type MatchSource,
@@ -18,12 +20,10 @@ import {
   takeLoads,
   type WriteReply,
 } from "../plans/query-plan.ts";
-import { bytesOfValues, type RowValue, ShownValue, type ValueRow } from "../plans/row-values.ts";
 import type { SearchArguments } from "../plans/search-arguments.ts";
 import type { ParsedQuery } from "../query/conditions.ts";
-import type { QueryMemory } from "../query/query-memory.ts";
+import { bytesOfValues, type QueryMemory } from "../query/query-memory.ts";
 import { parseQuery } from "../query/query-parser.ts";
-import { unsupported } from "../query/query-text.ts";
 import {
   type CachedValue,
   cachedField,
@@ -31,6 +31,7 @@ import {
   type RowField,
 } from "../query/row-fields.ts";
 import type { FoundRow, RowSelection, TakeBatch } from "../query/selection.ts";
+import { unsupported } from "../text/query-text.ts";
 import { folded } from "../text/words.ts";
 import { BatchGroups, type OpenGroups } from "./batch-groups.ts";
 import {
@@ -39,7 +40,6 @@ import {
   type CursorSettings,
   takeCursorSettings,
 } from "./cursor-rows.ts";
-import { parseExpression } from "./expressions.ts";
 import { REDUCERS } from "./reducers.ts";
 import {
   type Arrangement,
@@ -106,7 +106,7 @@ export class AggregatePlan implements QueryPlan<WriteReply | CursorResult> {
     const loads = resolveLoads(this.#loads, definition);
     const numeric = new Set(
       definition.fields
-        .filter(({ type }) => type === "NUMERIC")
+        .filter(({ type, isScore }) => type === "NUMERIC" && !isScore)
         .map(({ identifier }) => identifier),
     );
     this.#numeric = new Set(
@@ -119,6 +119,7 @@ export class AggregatePlan implements QueryPlan<WriteReply | CursorResult> {
       offset: 0,
       count: this.#rowsMax,
       needsScores: this.#hasScores,
+      scorer: this.#options.scorer,
       loads,
       loadsAll: this.#loadsAll,
       loadsArrays: this.#options.dialect >= 3,

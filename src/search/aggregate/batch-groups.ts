@@ -1,5 +1,5 @@
 /** Gives batches of cached values to a GROUPBY that is the first stage. It makes no object for a row (`bench search`). */
-import type { RowValue } from "../plans/row-values.ts";
+import type { RowValue } from "../expressions/row-values.ts";
 import type { CachedValue, ValueBatch } from "../query/row-fields.ts";
 import type { Accumulator, ReducedRow } from "./reducers.ts";
 

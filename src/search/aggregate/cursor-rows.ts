@@ -3,8 +3,9 @@
  *
  * A row is one line of JSON, and lines are joined to chunks. That takes about as many bytes as the reply.
  */
+
+import { numberText, type RowValue, ShownValue, type ValueRow } from "../expressions/row-values.ts";
 import type { ShownRow } from "../plans/query-plan.ts";
-import { numberText, type RowValue, ShownValue, type ValueRow } from "../plans/row-values.ts";
 import type { SearchArguments } from "../plans/search-arguments.ts";
 
 const CHUNK_BYTES = 32 * 1024;

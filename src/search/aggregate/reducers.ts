@@ -2,17 +2,17 @@
 import type { Steps } from "../../store/jobs/job.ts";
 import {
   bareIdentityOf,
-  bytesOfValue,
   compareForSort,
   elementsOf,
   plainOf,
   type RowValue,
   toNumber,
   type ValueRow,
-} from "../plans/row-values.ts";
+} from "../expressions/row-values.ts";
 import type { SearchArguments } from "../plans/search-arguments.ts";
 import { BestRows, compareValues, type RowOrder } from "../query/best-rows.ts";
 import type { QueryMemory } from "../query/query-memory.ts";
+import { bytesOfValue } from "../query/query-memory.ts";
 
 /** An array of numbers may have as much room again. */
 const ASCENDING: RowOrder<number> = {

@@ -2,19 +2,22 @@
 
 import { CommandError } from "../../base/reply-errors.ts";
 import type { Steps } from "../../store/jobs/job.ts";
+import type { Expression } from "../expressions/expressions.ts";
 import {
-  bytesOfValue,
-  bytesOfValues,
   compareForSort,
   elementsOf,
   identityOf,
   type RowValue,
   type ValueRow,
-} from "../plans/row-values.ts";
+} from "../expressions/row-values.ts";
 import { BestRows } from "../query/best-rows.ts";
-import { OBJECT_BYTES, type QueryMemory } from "../query/query-memory.ts";
+import {
+  bytesOfValue,
+  bytesOfValues,
+  OBJECT_BYTES,
+  type QueryMemory,
+} from "../query/query-memory.ts";
 import type { OpenGroups } from "./batch-groups.ts";
-import type { Expression } from "./expressions.ts";
 import type { Accumulator, Reducer } from "./reducers.ts";
 
 /** As in Redis, SORTBY keeps so many rows unless it has MAX or a LIMIT. */

@@ -1,6 +1,11 @@
 /** All that queries derive from one index, and the notes that its writes leave there. An index without queries has none of it. */
 import type { IndexField } from "../index/catalog.ts";
-import { LONG_SORT_VALUE, NO_SORT_VALUE, sortValueOf } from "../index/document-entry.ts";
+import {
+  LONG_SORT_VALUE,
+  NO_SORT_VALUE,
+  peakFrequencyOf,
+  sortValueOf,
+} from "../index/document-entry.ts";
 import type { IndexWatcher, SearchIndex } from "../index/search-index.ts";
 import { decodeNumber, EMPTIED, exactRange, TermKind, valueOfTerm } from "../index/terms.ts";
 import { type Column, NumberColumn, TextColumn } from "./columns.ts";
@@ -42,6 +47,7 @@ export class IndexCaches implements IndexWatcher {
   readonly #sortTexts: ReadTexts[] = [];
   readonly #postedNumbers: ReadNumbers[] = [];
   readonly #values: ValueColumns[] = [];
+  #peakFrequencies: ReadNumbers | undefined = undefined;
   #quietUntilMs: number | undefined = undefined;
 
   static of(index: SearchIndex): IndexCaches {
@@ -76,6 +82,14 @@ export class IndexCaches implements IndexWatcher {
       : -1;
     if (index.cacheHost.mayFill) this.#quietUntilMs = untilMs;
     return untilMs;
+  }
+
+  /** The frequency of each document's most frequent word, with the weights of its fields. */
+  get peakFrequencies(): ReadNumbers {
+    this.#peakFrequencies ??= this.#addNumbers((document) =>
+      peakFrequencyOf(this.#index.termsOf(document), this.#index.definition),
+    );
+    return this.#peakFrequencies;
   }
 
   /** The sort values of a NUMERIC field; NaN for none. */

@@ -49,7 +49,18 @@ export type IndexField = FieldKind & {
   /** Its name in queries. */
   readonly name: string;
   readonly flags: readonly FieldFlag[];
+  /** SCORE_FIELD is stored as a NUMERIC field with the number 0, which users do not see. */
+  readonly isScore?: true;
 };
+
+export interface DocumentFilter {
+  readonly source: string;
+  readonly properties: readonly {
+    readonly name: string;
+    readonly identifier: string;
+    readonly isNumeric: boolean;
+  }[];
+}
 
 export interface IndexDefinition {
   readonly name: string;
@@ -58,6 +69,7 @@ export interface IndexDefinition {
   readonly isJson: boolean;
   readonly prefixes: readonly string[];
   readonly score: number;
+  readonly filter?: DocumentFilter;
   /** Undefined for English. */
   readonly language?: Language;
   /** Undefined for the default list. */
@@ -89,7 +101,9 @@ export function definitionsOf(catalog: IndexCatalog): IndexDefinition[] {
 
 /** Returns the format that a log needs for the entries. */
 export function formatOfEntries(entries: IndexCatalog): number {
-  const hasRules = definitionsOf(entries).some(({ language }) => language !== undefined);
+  const hasRules = definitionsOf(entries).some(
+    (each) => (each.language ?? each.filter ?? scoreFieldOf(each)) !== undefined,
+  );
   return hasRules ? SEARCH_RULES_FORMAT : SEARCH_FORMAT;
 }
 
@@ -110,7 +124,11 @@ export function findDefinition(catalog: IndexCatalog, name: string): IndexDefini
 }
 
 export function findField({ fields }: IndexDefinition, name: string): IndexField | undefined {
-  return fields.find((field) => field.name === name);
+  return fields.find((field) => field.name === name && !field.isScore);
+}
+
+export function scoreFieldOf({ fields }: IndexDefinition): IndexField | undefined {
+  return fields[0]?.isScore ? fields[0] : undefined;
 }
 
 export function coversKey({ prefixes }: IndexDefinition, key: string): boolean {

@@ -157,7 +157,7 @@ class IndexCheck {
 
   #entryAt(key: string, fieldCount?: number): DocumentEntry | undefined {
     const { reader, definition } = this.#index;
-    if (!reader.find(key, definition.isJson) || !reader.open(definition.isJson)) return undefined;
+    if (!this.#index.openFiltered(key)) return undefined;
     return ifFitting(
       () =>
         new DocumentEntry(definition, readIndexed(reader, definition.fields.slice(0, fieldCount))),

@@ -8,6 +8,7 @@
 
 import { LATITUDE_MAX, LONGITUDE_MAX, type Place, scoreOf } from "../../base/geohash.ts";
 import { CommandError } from "../../base/reply-errors.ts";
+import { numberOfText } from "../../base/text/double.ts";
 import { noteWork, Work } from "../shared/long-turns.ts";
 import { stemOf } from "../text/stems.ts";
 import { folded, stopWordsOf, trimmed, wordsOf } from "../text/words.ts";
@@ -15,7 +16,7 @@ import { encodeVector, isVector, type VectorSpec } from "../vectors/vector-spec.
 import type { IndexDefinition, IndexField } from "./catalog.ts";
 import type { DocumentReader } from "./document-reader.ts";
 import { FREQUENCY_MAX } from "./index-trees.ts";
-import { encodeNumber, numberOfText, TermKind, termOf } from "./terms.ts";
+import { encodeNumber, fieldOfTerm, isOfText, TermKind, termOf, valueOfTerm } from "./terms.ts";
 
 /** A document is indexed within one turn and one unit. */
 const INDEXED_BYTES_MAX = 2 << 20;
@@ -135,6 +136,18 @@ export function splitTerms(
   return { chosen, others, count };
 }
 
+export function peakFrequencyOf(terms: TermList, { fields }: IndexDefinition): number {
+  const sums = new Map<string, number>();
+  noteWork(terms.size * Work.WORD);
+  for (const [term, frequency] of terms) {
+    const field = fields[fieldOfTerm(term)]!;
+    const word = term[0] + valueOfTerm(term);
+    if (field.type === "TEXT" && isOfText(term))
+      sums.set(word, (sums.get(word) ?? 0) + frequency * field.weight);
+  }
+  return sums.values().reduce((peak, sum) => Math.max(peak, sum), 0);
+}
+
 /** Returns the offset of the last `count` terms in an encoded list; 0 if it has no others. */
 export function startOfLastTerms(encoded: string, count: number): number {
   const starts: number[] = [];
@@ -159,7 +172,10 @@ export function ifFitting<T>(read: () => T): T | undefined {
 }
 
 /** Returns the texts of each field of the open document. For ifFitting(). */
-export function readIndexed(reader: DocumentReader, fields: readonly IndexField[]): string[][] {
+export function readIndexed(
+  reader: DocumentReader,
+  fields: readonly Pick<IndexField, "identifier">[],
+): string[][] {
   let leftBytes = INDEXED_BYTES_MAX;
   const admit = (bytes: number): void => {
     leftBytes -= bytes;
@@ -199,6 +215,10 @@ export function valuesOf(
   field: IndexField,
   isJson: boolean,
 ): readonly unknown[] {
+  if (field.isScore)
+    return texts
+      .map(numberOfText)
+      .filter((score = -1) => score >= 0 && score <= Number.MAX_SAFE_INTEGER);
   if (isJson) return texts.flatMap((text) => JSON.parse(text)).filter((value) => value !== null);
   return field.type === "NUMERIC" ? texts.map(numberOfText) : texts;
 }

@@ -43,6 +43,7 @@ import {
   type TermList,
   valuesOf,
 } from "./document-entry.ts";
+import { passesFilter } from "./document-filter.ts";
 import type { DocumentReader } from "./document-reader.ts";
 import {
   DOCUMENTS_MAX,
@@ -284,6 +285,14 @@ export class SearchIndex {
     return reader.find(key, definition.isJson) && reader.open(definition.isJson);
   }
 
+  /** As openDocument(), but also returns false if the document does not pass the index's FILTER. */
+  openFiltered(key: string): boolean {
+    return (
+      this.openDocument(key) &&
+      ifFitting(() => passesFilter(this.definition, this.reader, key)) === true
+    );
+  }
+
   /** Reads a field of the document at a key. */
   valuesAt(key: string, field: IndexField): readonly unknown[] {
     const texts = this.openDocument(key)
@@ -376,7 +385,10 @@ export class SearchIndex {
     const { reader, definition } = this;
     const { slot, expiry, fieldExpiry } = reader;
     reader.open(definition.isJson);
-    const texts = orMisfit(() => readIndexed(reader, definition.fields));
+    const texts = orMisfit(
+      () => passesFilter(definition, reader, key) && readIndexed(reader, definition.fields),
+    );
+    if (texts === false) return void this.#leaveOut(key);
     if (texts instanceof CommandError) return texts;
     const digest = digestOf(texts, definition.fields);
     const known = this.#documentAt(key);

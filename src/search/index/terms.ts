@@ -5,7 +5,6 @@
  * A number is a big-endian double whose bits are changed so that it compares as bytes. A value beyond 128 bytes is stored as its
  * start and a hash.
  */
-import { parseDouble } from "../../base/text/double.ts";
 
 export const TermKind = {
   WORD: "w",
@@ -70,12 +69,6 @@ export function valueOfTerm(term: string): string {
 
 export function isOfText(term: string): boolean {
   return term[0] === TermKind.WORD || term[0] === TermKind.STEM;
-}
-
-/** Returns undefined if the text is no number. */
-export function numberOfText(text: string): number | undefined {
-  const number = text === "" ? undefined : parseDouble(text);
-  return Number.isNaN(number) ? undefined : number;
 }
 
 export function encodeNumber(number: number): string {

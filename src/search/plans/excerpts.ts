@@ -10,7 +10,7 @@ import { BestRows, type RowOrder } from "../query/best-rows.ts";
 import { isWordIn, textRangesOf } from "../query/conditions.ts";
 import { OBJECT_BYTES, type QueryMemory } from "../query/query-memory.ts";
 import type { RowSelection } from "../query/selection.ts";
-import { folded, stopWordsOf, withoutEscapes, wordEnd } from "../text/words.ts";
+import { folded, isBlank, stopWordsOf, withoutEscapes, wordEnd } from "../text/words.ts";
 import { propertyOf, type ShownRow } from "./query-plan.ts";
 import type { SearchArguments } from "./search-arguments.ts";
 
@@ -71,6 +71,7 @@ function* textOf(
     style.summary === undefined ? text.slice(from, to) : text.slice(from, to).replace(BLANKS, " ");
   let shown = "";
   let at = start === 0 ? 0 : starts[start]!;
+  while (style.summary !== undefined && isBlank(text[at])) at++;
   for (let word = start; word < end; word++) {
     if (hits[word]! < 0) continue;
     style.memory.use(OBJECT_BYTES + open.length + close.length);

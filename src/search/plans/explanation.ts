@@ -1,6 +1,7 @@
 /** The text of FT.EXPLAIN: the terms that a query looks up, as a tree in the layout of Redis. */
 import { missingCase } from "../../base/assert.ts";
 import { CommandError } from "../../base/reply-errors.ts";
+import { numberText } from "../expressions/row-values.ts";
 import type { IndexDefinition } from "../index/catalog.ts";
 import {
   decodeNumber,
@@ -10,7 +11,6 @@ import {
   valueOfTerm,
 } from "../index/terms.ts";
 import type { ParsedQuery, QueryCondition, VectorClause } from "../query/conditions.ts";
-import { numberText } from "./row-values.ts";
 
 const TEXT_BYTES_MAX = 1 << 20;
 const TOO_LONG = new CommandError(

@@ -3,6 +3,7 @@
 import type { ReplyWriter } from "../../resp/reply-writer.ts";
 import type { Steps } from "../../store/jobs/job.ts";
 import { parsePath } from "../../store/types/json/path.ts";
+import { numberText, type RowValue, ShownValue, type ValueRow } from "../expressions/row-values.ts";
 import { findField, type IndexDefinition } from "../index/catalog.ts";
 import { NO_SORT_VALUE } from "../index/document-entry.ts";
 import { decodeNumber } from "../index/terms.ts";
@@ -11,22 +12,12 @@ import { ANY_ORDER, slopOf } from "../query/nearness.ts";
 import type { QueryMemory } from "../query/query-memory.ts";
 import type { QuerySettings } from "../query/query-parser.ts";
 import type { EncodedHash, LoadedField } from "../query/row-fields.ts";
+import { DEFAULT_SCORER, SCORERS } from "../query/scorers.ts";
 import type { FoundRow, RowSelection, TakeBatch } from "../query/selection.ts";
 import type { Language } from "../text/stems.ts";
-import { numberText, type RowValue, ShownValue, type ValueRow } from "./row-values.ts";
 import type { SearchArguments } from "./search-arguments.ts";
 
 const DEFAULT_TIMEOUT_MS = 30_000;
-const SCORERS = [
-  "BM25",
-  "BM25STD",
-  "BM25STD.NORM",
-  "BM25STD.TANH",
-  "DISMAX",
-  "DOCSCORE",
-  "TFIDF",
-  "TFIDF.DOCNORM",
-];
 export const LOADED_WORDS_MAX = 1024;
 
 /** Passes the selected rows on, as selectRows() does. Returns the number of all matches. */
@@ -46,6 +37,7 @@ export class QueryOptions implements QuerySettings {
   isVerbatim = false;
   inFields: readonly string[] | undefined = undefined;
   language: Language | undefined = undefined;
+  scorer = DEFAULT_SCORER;
   order = ANY_ORDER;
   keepsStopWords = false;
   timeoutMs = DEFAULT_TIMEOUT_MS;
@@ -55,7 +47,7 @@ export class QueryOptions implements QuerySettings {
     if (words.take("DIALECT")) this.dialect = words.integer(1, 4);
     else if (words.take("TIMEOUT"))
       this.timeoutMs = words.integer(0, Number.MAX_SAFE_INTEGER) || Infinity;
-    else if (words.take("SCORER")) words.oneOf(SCORERS);
+    else if (words.take("SCORER")) this.scorer = SCORERS[words.oneOf(Object.keys(SCORERS))]!;
     else if (words.take("PARAMS"))
       for (const list = words.list(); list.hasMore; ) this.parameters.set(list.text(), list.text());
     else if (!words.take("WITHCOUNT") && !words.take("WITHOUTCOUNT")) this.#takeOfWords(words);

@@ -1,10 +1,10 @@
 /** Reads the arguments of a search command, one after the other. They have one character per byte. */
 
 import { CommandError } from "../../base/reply-errors.ts";
+import { numberOfText } from "../../base/text/double.ts";
 import type { Request } from "../../resp/request.ts";
-import { numberOfText } from "../index/terms.ts";
-import { unsupported } from "../query/query-text.ts";
 import { ROWS_MAX } from "../query/value-parser.ts";
+import { unsupported } from "../text/query-text.ts";
 import { isLanguage, type Language } from "../text/stems.ts";
 
 const ARGUMENTS_MAX = 16_384;
@@ -15,8 +15,8 @@ const TOO_LONG = new CommandError(
 );
 /** Options of Redis's search that dkv lacks. */
 const UNSUPPORTED = new Set(
-  `ASYNC EXPANDER EXPLAINSCORE FILTER FORMAT INDEXALL LANGUAGE_FIELD NOFIELDS NOFREQS PAYLOAD
-  PAYLOAD_FIELD SCORE_FIELD TEMPORARY WITHCURSOR WITHPAYLOADS WITHSCHEMA WITHSORTKEYS`.split(/\s+/),
+  `ASYNC EXPANDER EXPLAINSCORE FORMAT INDEXALL LANGUAGE_FIELD NOFIELDS NOFREQS PAYLOAD
+  PAYLOAD_FIELD TEMPORARY WITHCURSOR WITHPAYLOADS WITHSCHEMA WITHSORTKEYS`.split(/\s+/),
 );
 
 /** Returns the arguments after the command's name. */

@@ -2,9 +2,10 @@
 
 import { LATITUDE_MAX, LONGITUDE_MAX } from "../../base/geohash.ts";
 import { CommandError } from "../../base/reply-errors.ts";
+import { numberOfText } from "../../base/text/double.ts";
 import type { Steps } from "../../store/jobs/job.ts";
-import { findField, type IndexDefinition } from "../index/catalog.ts";
-import { numberOfText } from "../index/terms.ts";
+import type { ValueRow } from "../expressions/row-values.ts";
+import { findField, type IndexDefinition, scoreFieldOf } from "../index/catalog.ts";
 import {
   boundedRange,
   circleRanges,
@@ -33,7 +34,6 @@ import {
   takeLoads,
   type WriteReply,
 } from "./query-plan.ts";
-import type { ValueRow } from "./row-values.ts";
 import type { SearchArguments } from "./search-arguments.ts";
 
 function takeBound(words: SearchArguments): NumberBound {
@@ -74,6 +74,7 @@ export class SearchPlan implements QueryPlan {
       order: this.#orderOf(query),
       ...this.#limit,
       needsScores: this.#hasScores,
+      scorer: this.#options.scorer,
       loads: this.#hasContent ? resolveLoads(this.#returned ?? sorted, definition) : [],
       loadsAll: this.#hasContent && this.#returned === undefined,
       loadsArrays: this.#options.dialect >= 3,
@@ -142,7 +143,9 @@ export class SearchPlan implements QueryPlan {
   #orderOf({ condition, nearest, clauses }: ParsedQuery): SortOrder | undefined {
     if (this.#sort === undefined) {
       if (nearest !== undefined) return { by: nearest, isDescending: false };
-      return scoredWords(condition).length > 0 ? { by: "score", isDescending: true } : undefined;
+      const isRanked =
+        scoredWords(condition).length > 0 || scoreFieldOf(this.#definition) !== undefined;
+      return isRanked ? { by: "score", isDescending: true } : undefined;
     }
     const { name, isDescending } = this.#sort;
     const by = clauses.find(({ alias }) => alias === name) ?? findField(this.#definition, name);

@@ -236,7 +236,7 @@ export class IndexView {
     }
     if (!this.hasExpiredFields(head)) return head;
     this.changed.add(document);
-    return this.index.openDocument(head.key) ? head : undefined;
+    return this.index.openFiltered(head.key) ? head : undefined;
   }
 
   hasExpiredFields({ fieldExpiry }: DocumentHead): boolean {

@@ -2,10 +2,12 @@
  * The memory of one query: its sets, rows and groups. A query that runs by itself waits for more between two steps, and its client
  * holds that until the reply is written. In a transaction or a script a query cannot wait, and fails with OOM instead.
  */
+
 import type { MemoryAccount, MemoryHolder } from "../../base/memory/memory-account.ts";
 import { OUT_OF_MEMORY } from "../../base/reply-errors.ts";
 import { Interrupt, type UnitWork } from "../../store/units/interrupt.ts";
 import { holdLarge } from "../../store/units/large-hold.ts";
+import { type RowValue, ShownValue, type ValueRow } from "../expressions/row-values.ts";
 
 /** The first so many bytes need no account, and further ones are taken in such steps at least. */
 const STEP_BYTES = 64 * 1024;
@@ -81,4 +83,15 @@ export class QueryMemory {
     // The wait of a client that has gone ends without its bytes.
     this.#account.give(this.#holder, Math.min(surplus, this.#holder.heldBytes));
   }
+}
+
+export function bytesOfValue(value: RowValue): number {
+  if (value instanceof ShownValue) return value.text.length + bytesOfValue(value.value);
+  if (typeof value === "object")
+    return value.reduce((sum: number, each) => sum + bytesOfValue(each), OBJECT_BYTES);
+  return OBJECT_BYTES + (typeof value === "string" ? value.length : 0);
+}
+
+export function bytesOfValues(row: ValueRow): number {
+  return row.values().reduce((sum: number, value) => sum + bytesOfValue(value), 2 * OBJECT_BYTES);
 }

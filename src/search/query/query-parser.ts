@@ -16,6 +16,7 @@
 import { CommandError } from "../../base/reply-errors.ts";
 import { findField, type IndexDefinition, type IndexField, WEIGHT_MAX } from "../index/catalog.ts";
 import { exactRange, TermKind, type TermRange, termOf } from "../index/terms.ts";
+import { QueryText, unsupported } from "../text/query-text.ts";
 import { type Language, stemOf } from "../text/stems.ts";
 import { folded, stopWordsOf, withoutEscapes, wordEnd, wordsOf } from "../text/words.ts";
 import {
@@ -32,8 +33,7 @@ import {
   wordRanges,
 } from "./conditions.ts";
 import { ANY_ORDER, joinedInOrder, slopOf } from "./nearness.ts";
-import { QueryText, unsupported } from "./query-text.ts";
-import { ValueParser } from "./value-parser.ts";
+import { requireEmptyValues, ValueParser } from "./value-parser.ts";
 
 /** Factors and ranges of terms together, and the bytes of words with parameters filled in. */
 const PARTS_MAX = 32_768;
@@ -78,6 +78,8 @@ class QueryParser {
   readonly #clauses: VectorClause[] = [];
   /** The factors of each intersection that has no order of its own yet. */
   readonly #factors = new Map<QueryCondition | undefined, readonly QueryCondition[]>();
+  /** The fields of words that name none. */
+  #defaultFields: Fields = [];
   #partCount = 0;
 
   constructor(source: string, definition: IndexDefinition, settings: QuerySettings) {
@@ -93,10 +95,10 @@ class QueryParser {
 
   parse(): ParsedQuery {
     const { inFields } = this.#settings;
-    const fields = this.#definition.fields.filter(
+    this.#defaultFields = this.#definition.fields.filter(
       ({ type, name }) => type === "TEXT" && inFields?.includes(name) !== false,
     );
-    const condition = this.#peek() === undefined ? undefined : this.#union(fields);
+    const condition = this.#peek() === undefined ? undefined : this.#union(this.#defaultFields);
     const nearest = this.#text.take("=>") ? this.#nearest() : undefined;
     this.#text.expectEnd();
     return { condition: condition ?? NOTHING, nearest, clauses: this.#clauses };
@@ -192,6 +194,7 @@ class QueryParser {
   }
 
   #ofQuoted(fields: Fields, quoted: string): QueryCondition | undefined {
+    if (quoted === "" && fields !== this.#defaultFields) requireEmptyValues(fields);
     // Libraries escape punctuation in queries, and mostly not in documents.
     const readings = new Set([quoted, withoutEscapes(quoted)]);
     return joined(

@@ -1,23 +1,21 @@
 /**
- * BM25, as Redis's BM25STD computes it. Each word of the query adds to the score of a document:
- *
- *     ln(1 + (N − n + 0.5) / (n + 0.5))  ×  f × (k1 + 1) / (f + k1 × (1 − b + b × length / average length))
- *
- * n of the N documents have the word, and this one has it f times. Frequencies and lengths count times the weight of their field.
+ * The scores of matches, by a formula of scorers.ts. Frequencies and lengths count times the weight of their field.
  * All the words that a stem, a prefix or a typo stands for count as one.
  *
- * Tags, numbers and places count as words with b = 0, but only if one of them has `~` or a weight. So a plain filter needs no ranking.
+ * Tags, numbers and places count as words in a text of average length, but only if one of them has `~` or a weight. So a plain filter needs no ranking.
  */
+
 import type { Steps } from "../../store/jobs/job.ts";
 import { type DocumentSet, SetBuilder } from "../caches/document-set.ts";
 import type { Postings } from "../caches/term-cache.ts";
-import { WEIGHT_MAX } from "../index/catalog.ts";
+import { type IndexField, scoreFieldOf, WEIGHT_MAX } from "../index/catalog.ts";
 import { fieldOfTerm, isExact, isOfText, type TermRange } from "../index/terms.ts";
 import type { QueryCondition } from "./conditions.ts";
 import { BATCH, type IndexView } from "./index-view.ts";
+import type { ScoreFormula } from "./scorers.ts";
 
-const K1 = 1.2;
-const B = 0.5;
+/** A peak that is not cached takes the whole term list of its document. */
+const STEP_PEAKS = 8;
 const BYTES_PER_DOCUMENT = 12;
 
 interface ScoredWord {
@@ -45,22 +43,43 @@ export function scoredWords(condition: QueryCondition): ScoredWord[] {
   return countsAll ? words : words.filter(({ isText }) => isText);
 }
 
-/** Returns the score of each match, by its place. */
+/** Returns the score of each match, by its place; undefined if all have the score of the index. */
 export function* scoresOf(
   view: IndexView,
-  words: readonly ScoredWord[],
+  condition: QueryCondition,
+  formula: ScoreFormula,
   matches: DocumentSet,
-): Steps<Float64Array> {
+): Steps<Float64Array | undefined> {
+  const { definition } = view.index;
+  const words = formula.gain === undefined ? [] : scoredWords(condition);
+  const field = scoreFieldOf(definition);
+  if (words.length === 0 && field === undefined) return undefined;
   view.memory.use(matches.count * BYTES_PER_DOCUMENT);
-  const scorer = yield* view.access(() => new Scorer(view, matches));
-  for (const [at, word] of words.entries())
-    yield* scorer.add(word, at === words.length - 1 ? view.index.definition.score : 1);
+  const scorer = yield* view.access(() => new Scorer(view, matches, formula));
+  if (words.length === 0) scorer.scores.fill(1);
+  for (const word of words) yield* scorer.add(word);
+  if (!formula.ignoresDocumentScore && (field !== undefined || definition.score !== 1))
+    yield* scorer.weigh(field);
+  if (formula.scale !== undefined) yield* scaleScores(scorer.scores, formula.scale);
   return scorer.scores;
+}
+
+function* scaleScores(scores: Float64Array, scale: NonNullable<ScoreFormula["scale"]>): Steps {
+  const step = BATCH.numbers.length;
+  let highest = 0;
+  for (let at = 0; at < scores.length; at += step, yield)
+    highest = Math.max(highest, ...scores.subarray(at, at + step));
+  for (let at = 0; at < scores.length; at += step, yield)
+    scores.set(
+      scores.subarray(at, at + step).map((score) => scale(score, highest)),
+      at,
+    );
 }
 
 class Scorer {
   readonly scores: Float64Array;
   readonly #view: IndexView;
+  readonly #formula: ScoreFormula;
   readonly #matches: DocumentSet;
   /** Those of the current word, by place. */
   readonly #frequencies: Float32Array;
@@ -68,44 +87,61 @@ class Scorer {
   readonly #averageLength: number;
 
   /** REQUIRES: the index is open. */
-  constructor(view: IndexView, matches: DocumentSet) {
+  constructor(view: IndexView, matches: DocumentSet, formula: ScoreFormula) {
     const { count, lengthSum } = view.index.root;
     this.scores = new Float64Array(matches.count);
     this.#view = view;
+    this.#formula = formula;
     this.#matches = matches;
     this.#frequencies = new Float32Array(matches.count);
     this.#count = count;
     this.#averageLength = count > 0 && lengthSum > 0 ? lengthSum / count : 1;
   }
 
-  /** Adds a word to the scores, and then multiplies them by `factor`. */
-  *add(word: ScoredWord, factor: number): Steps {
+  *add(word: ScoredWord): Steps {
     const holders = Math.min(this.#count, yield* this.#countWord(word));
-    const weight = word.weight * Math.log(1 + (this.#count - holders + 0.5) / (holders + 0.5));
+    const weight = word.weight * this.#formula.rarity(this.#count, holders);
     for (let place = 0; place < this.#matches.count; )
       yield () => {
-        place += this.#scoreSome(place, word.isText, weight, factor);
+        place += this.#scoreSome(place, word.isText, weight);
       };
   }
 
-  #scoreSome(place: number, isText: boolean, weight: number, factor: number): number {
-    const { documents, numbers: lengths } = BATCH;
+  #scoreSome(place: number, isText: boolean, weight: number): number {
+    const { documents, numbers: sizes } = BATCH;
     const { scores } = this;
+    const { caches } = this.#view;
+    const { gain, usesPeak } = this.#formula;
     const frequencies = this.#frequencies;
     const averageLength = this.#averageLength;
-    const count = this.#view.caches.lengths.getSome(
+    const column = usesPeak ? caches.peakFrequencies : caches.lengths;
+    const count = column.getSome(
       documents,
-      this.#matches.read(place, documents),
-      lengths,
+      this.#matches.read(place, documents, usesPeak && STEP_PEAKS),
+      sizes,
     );
     for (let at = 0; at < count; at++) {
-      const frequency = frequencies[place + at]!;
-      const damping = isText ? K1 * (1 - B + (B * lengths[at]!) / averageLength) : K1;
-      scores[place + at] =
-        factor * (scores[place + at]! + (weight * frequency * (K1 + 1)) / (frequency + damping));
+      const size = isText || usesPeak ? sizes[at]! : averageLength;
+      scores[place + at]! += weight * gain!(frequencies[place + at]!, size, averageLength);
       frequencies[place + at] = 0;
     }
     return count;
+  }
+
+  /** Multiplies each score by the document's value of SCORE_FIELD, or else by the SCORE of the index. */
+  *weigh(field: IndexField | undefined): Steps {
+    const { documents, numbers } = BATCH;
+    const { caches, index } = this.#view;
+    for (let place = 0; place < this.#matches.count; )
+      yield () => {
+        let count = this.#matches.read(place, documents);
+        if (field === undefined) numbers.fill(Number.NaN, 0, count);
+        else count = caches.sortNumbers(field).getSome(documents, count, numbers);
+        for (let at = 0; at < count; at++)
+          this.scores[place++]! *= Number.isNaN(numbers[at])
+            ? index.definition.score
+            : numbers[at]!;
+      };
   }
 
   /** Sums the frequencies of a word. Returns the number of all documents that have it. */

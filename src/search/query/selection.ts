@@ -5,6 +5,7 @@
  * values of that moment. If too few ranked documents are left for the page, the query runs again and ranks spare ones, too. Their
  * number grows with each run, so writers cannot keep a query from ending.
  */
+
 import type { Steps } from "../../store/jobs/job.ts";
 import type { DocumentSet } from "../caches/document-set.ts";
 import { NO_SORT_VALUE, sortValueOf } from "../index/document-entry.ts";
@@ -31,7 +32,8 @@ import {
   type RowLoads,
   type ValueBatch,
 } from "./row-fields.ts";
-import { scoredWords, scoresOf } from "./scores.ts";
+import type { ScoreFormula } from "./scorers.ts";
+import { scoresOf } from "./scores.ts";
 
 /** A step ends after so many rows, or so many bytes. A changed document may need a long test, and so ends it, too. */
 const STEP_ROWS = 16;
@@ -47,6 +49,7 @@ export interface RowSelection extends RowLoads {
   readonly offset: number;
   readonly count: number;
   readonly needsScores: boolean;
+  readonly scorer: ScoreFormula;
 }
 
 /** Replica sets send it to each other as JSON. */
@@ -144,10 +147,10 @@ class Selector implements RankerParts {
 
   /** Returns undefined, and passes no row, if it needs more spares. */
   *run(take: (row: FoundRow) => void, takeBatch?: TakeBatch): Steps<number | undefined> {
-    const { query, order, offset, count, needsScores } = this.#selection;
+    const { query, order, offset, count, needsScores, scorer } = this.#selection;
     if (count === 0 || offset >= this.#total) return this.#total;
-    const words = needsScores || order?.by === "score" ? scoredWords(query.condition) : NONE;
-    if (words.length > 0) this.scores = yield* scoresOf(this.view, words, this.matches);
+    if (needsScores || order?.by === "score")
+      this.scores = yield* scoresOf(this.view, query.condition, scorer, this.matches);
     if (order === undefined)
       return yield* this.#passUnranked(take, count === Infinity ? takeBatch : undefined);
 

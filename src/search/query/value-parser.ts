@@ -3,9 +3,11 @@
  * text never becomes syntax.
  */
 import { CommandError } from "../../base/reply-errors.ts";
+import { numberOfText } from "../../base/text/double.ts";
 import type { IndexField } from "../index/catalog.ts";
 import { isOnEarth, tagOf } from "../index/document-entry.ts";
-import { numberOfText, TermKind, type TermRange, VALUE_BYTES_MAX } from "../index/terms.ts";
+import { TermKind, type TermRange, VALUE_BYTES_MAX } from "../index/terms.ts";
+import { type QueryText, unsupported } from "../text/query-text.ts";
 import { withoutEscapes } from "../text/words.ts";
 import { isVector, vectorBytesOf } from "../vectors/vector-spec.ts";
 import {
@@ -17,7 +19,6 @@ import {
   type VectorClause,
   wildcardRanges,
 } from "./conditions.ts";
-import { type QueryText, unsupported } from "./query-text.ts";
 
 export const ROWS_MAX = 1_000_000;
 export const METERS = new Map([
@@ -31,6 +32,14 @@ const LOWEST: NumberBound = { value: -Infinity, isExcluded: false };
 const HIGHEST: NumberBound = { value: Infinity, isExcluded: false };
 /** These tune Redis's graph, and change no result here. */
 const IGNORED_SETTINGS = ["EPSILON", "HYBRID_POLICY", "BATCH_SIZE"];
+
+/** Without INDEXEMPTY, a query for "" would miss the documents that have it. */
+export function requireEmptyValues(fields: readonly IndexField[]): void {
+  if (!fields.some(({ flags }) => flags.includes("INDEXEMPTY")))
+    throw new CommandError(
+      "Use `INDEXEMPTY` in field creation in order to index and query for empty strings",
+    );
+}
 
 export class ValueParser {
   readonly #text: QueryText;
@@ -111,13 +120,14 @@ export class ValueParser {
     const pattern = this.wildcard();
     if (pattern !== undefined)
       return wildcardRanges(TermKind.TAG, [field], tagOf(pattern, field))[0]!;
-    const affix = this.affix(() => tagOf(this.termParameter() ?? this.#literalTag(), field));
+    const affix = this.affix(() => tagOf(this.termParameter() ?? this.#literalTag(field), field));
     return affixRange(TermKind.TAG, field.number, affix);
   }
 
-  #literalTag(): string {
+  #literalTag(field: IndexField): string {
     const tag = this.#text.quoted() ?? (this.#text.until("{|}*") || undefined);
     if (tag === undefined) throw this.#text.error();
+    if (tag === "") requireEmptyValues([field]);
     return withoutEscapes(tag);
   }
 

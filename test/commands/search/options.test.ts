@@ -3,10 +3,14 @@ import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test";
 import { createRequire } from "node:module";
 import { RedisVectorStore } from "@langchain/redis";
 import { toBytes } from "../../../src/base/bytes/byte-text.ts";
-import { ManagedDkv } from "../../support/managed-dkv.ts";
+import { until } from "../../support/dkv-cluster.ts";
+import { ManagedDkv, runDkv } from "../../support/managed-dkv.ts";
 import { nextValue, RawConnection } from "../../support/raw-connection.ts";
 
 setDefaultTimeout(120_000);
+
+const NEEDS_INDEXEMPTY =
+  "-Use `INDEXEMPTY` in field creation in order to index and query for empty strings";
 
 let server: ManagedDkv;
 let connection: RawConnection;
@@ -61,6 +65,8 @@ test.each([
   [`h "@k:{w'$p'}" PARAMS 2 p a\\*?`, "h1"],
   ["h red GEOFILTER g 8 50.1 20 KM", "h1"],
   ["h red GEOFILTER n 8 50 20 km", "-Bad arguments for GEOFILTER: expected a GEO field"],
+  [`h '@k:{""}' DIALECT 2`, NEEDS_INDEXEMPTY],
+  [`h '@t:""' DIALECT 2`, NEEDS_INDEXEMPTY],
   ["d hauses", "d1"],
   ["d walk", ""],
   ["d 'hauses alt' SLOP 0", "d1"],
@@ -112,6 +118,62 @@ test("FT.EXPLAIN shows the terms of a query as a tree", async () => {
   expect(await ask(`FT.EXPLAINCLI ${query}`)).toEqual(text.split("\n"));
 });
 
+test("a document enters and leaves an index by its FILTER, and DD spares the others", async () => {
+  await prepare(
+    `FT.CREATE f PREFIX 1 f FILTER '@n<@most && @state=="on" && @__key!="f3"' SCHEMA price AS n NUMERIC`,
+    ...[1, 2, 3].map((n) => `HSET f${n} price 9 most 10 state on`),
+    "HSET f4 price many",
+  );
+  expect(await keysOf("f *")).toBe("f1,f2");
+  await prepare("FT.ALTER f SCHEMA ADD other AS state TAG", "HSET f1 state off", "HSET f2 most 11");
+  expect(await keysOf("f *")).toBe("f2");
+  expect(`${await ask("FT.INFO f")}`).toMatch(/filter,@n<@most.*hash_indexing_failures,0/);
+  await prepare("HSET f1 state on", "FT.DROPINDEX f DD");
+  expect([await ask("EXISTS f1 f2"), await ask("EXISTS f3 f4")]).toEqual([0, 2]);
+});
+
+test("FILTER does not see a field that has expired and is still stored", async () => {
+  await prepare("FT.CREATE x PREFIX 1 x FILTER exists(@on) SCHEMA k TAG", "HSET x1 k a on 1");
+  for (const line of ["MULTI", "HPEXPIRE x1 1 FIELDS 1 on", "CLIENT PAUSE 100000 WRITE", "EXEC"])
+    await ask(line);
+  await until("the field has expired", async () => (await ask("HLEN x1")) === 1);
+  const found = await ask("FT.SEARCH x @k:{a}");
+  await ask("CLIENT UNPAUSE");
+  expect(found).toEqual([0]);
+});
+
+test("SCORE_FIELD multiplies the score, and SCORE stands for a value that is no number", async () => {
+  await prepare(
+    "FT.CREATE s ON JSON PREFIX 1 s FILTER !@hidden SCORE 0.5 SCORE_FIELD $.rank SCHEMA $.t AS t TEXT",
+    ...["0.25", '"high"', "1", '1,"hidden":true'].map(
+      (rank, at) => `JSON.SET s${at} $ '{"t":"x","rank":${rank}}'`,
+    ),
+  );
+  const scores = async (query: string) =>
+    `${await ask(`FT.SEARCH s ${query} WITHSCORES NOCONTENT`)}`;
+  for (const query of ["*", "x SCORER DOCSCORE", "x SCORER BM25STD.NORM"])
+    expect(await scores(query)).toBe("3,s2,1,s1,0.5,s0,0.25");
+  await prepare("JSON.SET s0 $.rank 2");
+  expect(await scores("* LIMIT 0 1")).toBe("3,s0,2");
+  expect(`${await ask("FT.INFO s")}`).toContain("score_field,$.rank,attributes,identifier,$.t,");
+});
+
+test("each SCORER has its formula", async () => {
+  await prepare("FT.CREATE r PREFIX 1 r SCHEMA t TEXT", "HSET r1 t 'x x y y y'", "HSET r2 t z");
+  const standard = (Math.LN2 * 2 * 2.2) / (2 + 1.2 * (0.5 + 2.5 / 3));
+  const expected = {
+    TFIDF: 4 / 3,
+    "TFIDF.DOCNORM": 4 / 5,
+    BM25: 4 / 4.4,
+    DISMAX: 2,
+    "BM25STD.TANH": Math.tanh(standard / 4),
+  };
+  for (const [name, score] of Object.entries(expected)) {
+    const reply = (await ask(`FT.SEARCH r x WITHSCORES SCORER ${name}`)) as string[];
+    expect(Number(reply[2]), name).toBeCloseTo(score, 9);
+  }
+});
+
 test("LangChain.js adds documents, and finds them by vector and filter", async () => {
   // Its own version of node-redis reads FT.INFO by position.
   const { createClient } = createRequire(import.meta.resolve("@langchain/redis"))("redis");
@@ -132,4 +194,9 @@ test("LangChain.js adds documents, and finds them by vector and filter", async (
   } finally {
     await redisClient.disconnect();
   }
+});
+
+test("dkv check accepts indexes with all these options", async () => {
+  await server.terminate();
+  expect(await runDkv(["check", server.directory])).toMatchObject({ exitCode: 0 });
 });

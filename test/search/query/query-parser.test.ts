@@ -1,7 +1,7 @@
 /** The parsers of queries and expressions, on damaged and on huge input. DKV_MODEL_RUNS: the number of random texts. */
 import { expect, test } from "bun:test";
 import { CommandError } from "../../../src/base/reply-errors.ts";
-import { parseExpression } from "../../../src/search/aggregate/expressions.ts";
+import { parseExpression } from "../../../src/search/expressions/expressions.ts";
 import { parseQuery } from "../../../src/search/query/query-parser.ts";
 import { blobOf, randomQuery } from "../../model/search-queries.ts";
 import { MODEL_MS_MAX, modelRuns } from "../../model/subject.ts";

@@ -1,15 +1,15 @@
 /** The expressions of APPLY and FILTER. */
 import { CommandError } from "../../base/reply-errors.ts";
+import { QueryText, unsupported } from "../text/query-text.ts";
+import { withoutEscapes } from "../text/words.ts";
+import { ROW_FUNCTIONS } from "./row-functions.ts";
 import {
   compareRowValues,
   type PlainValue,
   plainOf,
   toNumber,
   type ValueRow,
-} from "../plans/row-values.ts";
-import { QueryText, unsupported } from "../query/query-text.ts";
-import { withoutEscapes } from "../text/words.ts";
-import { ROW_FUNCTIONS } from "./row-functions.ts";
+} from "./row-values.ts";
 
 export type Expression = (row: ValueRow) => PlainValue;
 type Operator = (left: Expression, right: Expression) => Expression;

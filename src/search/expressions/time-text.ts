@@ -1,7 +1,7 @@
 /** The formats of timefmt() and parsetime(): the common directives of strftime, in UTC and in English. */
 import { dateAt } from "../../base/clock.ts";
 import { CommandError } from "../../base/reply-errors.ts";
-import { unsupported } from "../query/query-text.ts";
+import { unsupported } from "../text/query-text.ts";
 import { isBlank } from "../text/words.ts";
 
 const FORMAT_BYTES_MAX = 1024;

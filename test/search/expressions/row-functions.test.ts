@@ -1,7 +1,7 @@
 /** The functions of APPLY and FILTER. */
 import { expect, test } from "bun:test";
-import { parseExpression } from "../../../src/search/aggregate/expressions.ts";
-import type { PlainValue } from "../../../src/search/plans/row-values.ts";
+import { parseExpression } from "../../../src/search/expressions/expressions.ts";
+import type { PlainValue } from "../../../src/search/expressions/row-values.ts";
 
 const ROW = new Map(Object.entries({ at: 1_700_000_000, place: "8,50", long: "x".repeat(40_000) }));
 const compute = (source: string) => parseExpression(source, () => undefined)(ROW);

@@ -4,8 +4,8 @@ import { toBytes } from "../../base/bytes/byte-text.ts";
 import { dateAt } from "../../base/clock.ts";
 import { distanceOf } from "../../base/geohash.ts";
 import { CommandError } from "../../base/reply-errors.ts";
-import { numberText, type PlainValue, toNumber } from "../plans/row-values.ts";
 import { decoded, folded, trimmed } from "../text/words.ts";
+import { numberText, type PlainValue, toNumber } from "./row-values.ts";
 import { dayOfYear, formatTime, parseTime } from "./time-text.ts";
 
 /** Without a limit, each stage could multiply the length of a text. */

@@ -1,6 +1,6 @@
 /** A position in the text of a query or an expression, and the tokens there. Errors name the position. */
 import { CommandError } from "../../base/reply-errors.ts";
-import { isBlank, wordEnd } from "../text/words.ts";
+import { isBlank, wordEnd } from "./words.ts";
 
 const DEPTH_MAX = 128;
 const SHOWN_BYTES = 24;

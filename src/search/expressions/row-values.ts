@@ -1,8 +1,6 @@
 /** The values in the rows of replies and of FT.AGGREGATE's stages. Undefined stands for a missing value, and for JSON's null. */
 
-import { numberOfText } from "../index/terms.ts";
-import { compareValues } from "../query/best-rows.ts";
-import { OBJECT_BYTES } from "../query/query-memory.ts";
+import { numberOfText } from "../../base/text/double.ts";
 
 const SHOWN_DIGITS = 12;
 const LONG_LIMIT = 2 ** 63;
@@ -50,7 +48,8 @@ export function compareRowValues(one: PlainValue, other: PlainValue): number {
     typeof one === "number" || typeof other === "number"
       ? toNumber(one) - toNumber(other)
       : Number.NaN;
-  return Number.isNaN(difference) ? compareValues(`${one}`, `${other}`) : difference;
+  if (!Number.isNaN(difference)) return difference;
+  return `${one}` < `${other}` ? -1 : Number(`${one}` > `${other}`);
 }
 
 /** Missing values come last in both directions. */
@@ -84,15 +83,4 @@ export function identityOf(given: RowValue): string {
 export function bareIdentityOf(value: RowValue): string {
   const compared = comparedOf(value);
   return typeof compared === "object" ? identityOf(compared) : `${compared}`;
-}
-
-export function bytesOfValue(value: RowValue): number {
-  if (value instanceof ShownValue) return value.text.length + bytesOfValue(value.value);
-  if (typeof value === "object")
-    return value.reduce((sum: number, each) => sum + bytesOfValue(each), OBJECT_BYTES);
-  return OBJECT_BYTES + (typeof value === "string" ? value.length : 0);
-}
-
-export function bytesOfValues(row: ValueRow): number {
-  return row.values().reduce((sum: number, value) => sum + bytesOfValue(value), 2 * OBJECT_BYTES);
 }
