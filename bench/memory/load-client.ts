@@ -14,19 +14,18 @@ const JOINED_BYTES_MAX = 16 * 1024;
 
 const SOL_SOCKET = 1;
 const SO_SNDBUF = 7;
-const SEND_BUFFER_BYTES = Int32Array.of(64 * 1024);
+const SO_RCVBUF = 8;
+const BUFFER_BYTES = Int32Array.of(64 * 1024);
 const { i32, ptr } = FFIType;
 
-/** Real clients have other machines. Here the unsent values of thousands would use up the kernel's memory for TCP, and stall all sockets. */
-function limitSendBuffer(socket: Socket): void {
+/**
+ * Real clients have other machines. Here the unsent values of thousands would use up the kernel's memory for TCP, and stall all sockets.
+ * `isReadingSlowly`: the same for their unread replies.
+ */
+export function setSocketBuffers(socket: Socket, isReadingSlowly = false): void {
   calls ??= load();
-  calls.setsockopt(
-    (socket as Socket & { fd: number }).fd,
-    SOL_SOCKET,
-    SO_SNDBUF,
-    SEND_BUFFER_BYTES,
-    4,
-  );
+  for (const option of isReadingSlowly ? [SO_SNDBUF, SO_RCVBUF] : [SO_SNDBUF])
+    calls.setsockopt((socket as Socket & { fd: number }).fd, SOL_SOCKET, option, BUFFER_BYTES, 4);
 }
 
 const load = () => loadFunctions({ setsockopt: { args: [i32, i32, i32, ptr, i32], returns: i32 } });
@@ -57,7 +56,7 @@ export class LoadClient {
         close: () => this.#answer?.reject(new Violation("a client was disconnected")),
       },
     });
-    limitSendBuffer(this.#socket);
+    setSocketBuffers(this.#socket);
   }
 
   /** Sends a pipeline. Throws if a reply is an error, or the last does not begin with `expected`. */

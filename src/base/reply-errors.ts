@@ -36,3 +36,7 @@ export const EXPIRY_UNDECLARED = new WritersRead(
 export const OUT_OF_MEMORY = new Refusal(
   "OOM the values of this command need more memory than maxmemory leaves for them (a quarter of it for all clients): use fewer or shorter values at once, or raise maxmemory",
 );
+
+export const NO_MEMORY_IN_TIME = new Refusal(
+  "OOM this command has waited too long for memory, and nothing was written: send it again later, or raise maxmemory or memory-wait-timeout",
+);

@@ -248,6 +248,14 @@ const MEMORY = {
     default: "100%",
     help: "Memory that unfinished requests and unread replies of all clients may take together, in bytes or as a share of maxmemory; 0: no limit, which is Redis's default. Above it those clients are disconnected that take the most, but for those that have said CLIENT NO-EVICT ON.",
   }),
+  "max-spill": settable("memory", memory(UNBOUNDED), {
+    default: "8gb",
+    help: "Disk space for the requests and replies of slow or paused clients, while other clients need their memory; 0: none. They are encrypted, and take at most half of the space that is free above twice min-free-disk.",
+  }),
+  "memory-wait-timeout": settable("memory", integer({ min: 1, max: 86_400 }), {
+    default: "60",
+    help: "Seconds that a command waits for memory. Then it answers OOM, and has written nothing.",
+  }),
 };
 
 const CLIENTS = {

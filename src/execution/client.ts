@@ -1,6 +1,6 @@
 /**
  * One client, as commands, routing and statistics see it: its name and rights, its settings, its transaction, and the methods
- * that answer or disconnect it. server/session.ts adds what the connection needs.
+ * that answer or disconnect it. server/session/session.ts adds what the connection needs.
  */
 
 import type { Clock } from "../base/clock.ts";
@@ -150,8 +150,8 @@ export abstract class Client {
   /** CLIENT NO-EVICT and NO-TOUCH. */
   isNoEvict = false;
   isNoTouch = false;
-  /** Whether the client's commands wait: for the current one to go on, or for other clients to have their turn. */
-  isParked = false;
+  /** Set with the promise of a command that waits before it has begun. Nothing refers to its request then. */
+  awaitsAdmission = false;
   /** Ends the wait of a blocking command (WAIT, BLPOP, DEBUG SLEEP); undefined while none waits. Also called when the client leaves. */
   unblock: ((outcome: UnblockOutcome) => void) | undefined = undefined;
   /** Set by a command that waits for elements, but keeps what it has written. Its reply is dropped. */
@@ -160,7 +160,7 @@ export abstract class Client {
   heldSinceMs = 0;
   /** What the current command has used, in a plain cluster (statistics/sharding-obstacles.ts). */
   footprint = 0;
-  /** Positions in the client's input: the end of all that the parser has got, and a bound for the end of all parsed requests. */
+  /** Positions in the client's input: the end of all that has arrived, and a bound for the end of all parsed requests. */
   receivedEnd = 0;
   parsedEnd = 0;
   /** Whether the client has closed its sending side. */
@@ -178,10 +178,12 @@ export abstract class Client {
   /** NO_USER until the client is authenticated. Users.install replaces it when its rights change. */
   abstract get user(): User;
   abstract set user(user: User);
+  /** Whether the client's commands wait: for the current one to go on, or for other clients to have their turn. */
+  abstract get isParked(): boolean;
   abstract get isClosed(): boolean;
   /** Whether the client has closed the connection or its sending side, even if that has not been read yet. May ask the kernel. */
   abstract get hasLeft(): boolean;
-  /** Parsed requests that follow the current one. */
+  /** Requests that follow the current one. They are borrowed until it ends or waits. */
   abstract get upcoming(): readonly Request[];
   /** Address and port of this server's end. */
   abstract get localAddress(): string;

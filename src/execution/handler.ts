@@ -8,6 +8,7 @@
  */
 
 import type { Clock } from "../base/clock.ts";
+import type { SpillFile } from "../base/disk/spill-file.ts";
 import type { Logger } from "../base/logger.ts";
 import type { MemoryAccount } from "../base/memory/memory-account.ts";
 import type { TlsCredentials } from "../base/net/tls-credentials.ts";
@@ -61,6 +62,7 @@ export interface ServerContext {
   readonly limits: MonitorLimits;
   /** Memory for the large arguments and values of all clients. */
   readonly account: MemoryAccount;
+  readonly spill?: Pick<SpillFile, "diskBytes" | "writtenBytes"> | undefined;
   readonly slowLog: SlowLog;
   readonly latency: LatencyMonitor;
   readonly host: Host;

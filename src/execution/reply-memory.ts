@@ -8,7 +8,7 @@
 import { LOOSE_BYTES_MAX, SCARCE_BYTES_MAX } from "../base/memory/memory-account.ts";
 import { OUT_OF_MEMORY } from "../base/reply-errors.ts";
 import type { ReplyGuard, ReplyWriter } from "../resp/reply-writer.ts";
-import { Postponed, type UnitWork } from "../store/units/interrupt.ts";
+import type { UnitWork } from "../store/units/interrupt.ts";
 import type { CommandContext } from "./handler.ts";
 import { FLAG_NOSCRIPT, FLAG_PUBSUB } from "./table/command-table.ts";
 
@@ -48,7 +48,7 @@ export class ReplyBudget implements ReplyGuard {
         const wanted =
           work.replyBytes + missing + (GROWTH_FACTOR - 1) * length.all + SCARCE_BYTES_MAX;
         const most = work.replyBytes + account.holderBytesMax - work.heldBytes;
-        throw new Postponed(Promise.resolve().then(() => this.#wait(Math.min(wanted, most))));
+        throw work.postponeForMemory(() => this.#wait(Math.min(wanted, most)));
       }
       const rest = account.roomFor(work);
       // A last small step would copy the whole reply once more.

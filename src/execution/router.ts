@@ -23,12 +23,18 @@ export type Route =
   | { readonly kind: "void" }
   /** The client gets the error. */
   | { readonly kind: "refuse"; error(): string }
-  /** settle() forwards the command or answers it. Returns a promise if the client has to wait for the reply. */
-  | { readonly kind: "settle"; settle(): Promise<void> | undefined };
+  /** settle() forwards the command, to `setId` if that is known, or answers it. Returns a promise if the client has to wait for the reply. */
+  | {
+      readonly kind: "settle";
+      readonly setId?: string | undefined;
+      settle(): Promise<void> | undefined;
+    };
 
 export interface Router {
   /** Decides where the client's current request runs; undefined: here. The route is valid until the next call. */
   route(client: Client, spec: CommandSpec): Route | undefined;
+  /** Returns a promise if the client's long write has to wait before it is forwarded (routing/forward-window.ts). */
+  awaitWindow(client: Client, setId: string): Promise<void> | undefined;
   /** Replies with the answer of another node that the current request has waited for (RoutingView.answer). */
   giveAnswer(client: Client): void;
   /** Ends the client's watches at another node. */

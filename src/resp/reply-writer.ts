@@ -149,7 +149,12 @@ export class ReplyWriter {
     return this.length + this.pieceBytes;
   }
 
-  /** Those of them that lie outside the buffer. */
+  /** The memory of the buffer. A pooled one has been written before; a longer one counts as far as it is used. */
+  get residentBytes(): number {
+    return this.buffer.length > POOLED_BYTES_MAX ? this.length : this.buffer.length;
+  }
+
+  /** Pending bytes that lie outside the buffer. */
   get pieceBytes(): number {
     let bytes = 0;
     if (this.pieces.length === this.openHoles) return 0;

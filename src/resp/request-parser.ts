@@ -16,6 +16,7 @@
 import { freeBuffer, moveBytes, type SlabPool } from "../base/memory/slab-pool.ts";
 import { splitInline } from "./inline.ts";
 import { LARGE_ARGUMENT_BYTES, LargeArgument, Request } from "./request.ts";
+import { RequestEnd } from "./request-end.ts";
 
 export const ParseStatus = {
   /** More bytes are needed. */
@@ -75,8 +76,6 @@ export class RequestParser {
   error = "";
   /** False until the connection has authenticated: tighter limits hold. */
   isTrusted = true;
-  /** Grows whenever copiedBytes begins to count another request. */
-  copyNumber = 0;
   readonly #limits: ParserLimits;
   readonly #pool: SlabPool | undefined;
   /** Whether short requests are within the limits. No setting of a server lowers these so far. */
@@ -102,6 +101,8 @@ export class RequestParser {
   #large: LargeArgument | undefined = undefined;
   /** Bytes of the current request's large arguments, as declared. */
   #largeBytes = 0;
+  /** The large arguments of the newest request that are not in #bytes, each with its place after #requestStart. */
+  readonly #cuts: { readonly at: number; readonly large: LargeArgument }[] = [];
   /** Arguments of an incomplete request: it may go on in another Request than it began in. */
   readonly #partial = new Request();
   /** Where #readNumber stopped, after CRLF. */
@@ -148,6 +149,11 @@ export class RequestParser {
     return this.#large;
   }
 
+  /** The declared bytes of the large arguments of the request that is arriving. */
+  get largeBytes(): number {
+    return this.#remaining > 0 ? this.#largeBytes : 0;
+  }
+
   /** True while requests lie in the chunk that was fed last, not in a buffer of this parser's. */
   get isBorrowing(): boolean {
     return !this.#owned;
@@ -156,11 +162,6 @@ export class RequestParser {
   /** Whether requests that next() has not returned yet lie in `chunk`. */
   holds(chunk: Buffer): boolean {
     return this.#bytes === chunk || this.#rest === chunk;
-  }
-
-  /** So much has come behind the last request that the rest may wait in the client. */
-  get isAhead(): boolean {
-    return this.#large !== undefined || this.unparsedBytes > KEPT_BUFFER_BYTES_MAX;
   }
 
   /** Bytes that were fed, and that next() has not looked at. */
@@ -228,7 +229,7 @@ export class RequestParser {
     if (this.#restAt === rest.length) this.#rest = undefined;
   }
 
-  /** Frees the long copy of a request that has run, before a wait. REQUIRES: no request that next() has returned is in use. */
+  /** Frees the long copy of a request that has run. REQUIRES: no request that next() has returned is in use. */
   trim(): void {
     if (!this.#owned || this.#remaining >= 0 || this.#position <= KEPT_BUFFER_BYTES_MAX) return;
     const unread = Buffer.from(this.#bytes.subarray(this.#position, this.#end));
@@ -236,7 +237,82 @@ export class RequestParser {
     this.#bytes = unread;
     this.#position = this.#requestStart = 0;
     this.#end = unread.length;
-    this.copyNumber++;
+  }
+
+  /** The chunk that it borrows, and where the next request begins there. REQUIRES: isBorrowing. */
+  get chunk(): Buffer {
+    return this.#bytes;
+  }
+
+  get position(): number {
+    return this.#position;
+  }
+
+  /** Forgets all that next() has found after the request chunk[start, end). REQUIRES: nothing was fed since then. */
+  rewind(chunk: Buffer, start: number, end: number): void {
+    this.#forgetRequest();
+    this.#borrow(chunk, end);
+    this.#requestStart = start;
+  }
+
+  /** Fills `requests` with the short requests that next() will return. Returns their number. */
+  peek(requests: readonly Request[]): number {
+    if (this.#owned || !this.isTrusted) return 0;
+    const [start, end] = [this.#requestStart, this.#position];
+    const count = requests.findIndex((request) => {
+      request.reset();
+      return !this.#nextShort(request);
+    });
+    [this.#requestStart, this.#position] = [start, end];
+    return count < 0 ? requests.length : count;
+  }
+
+  /** Whether takeBack(true) would include the request that next() has returned last. */
+  get hasNewest(): boolean {
+    return this.#position > this.#requestStart;
+  }
+
+  /** Undefined unless the arguments of a request have begun to arrive, and are kept. Offsets are those of takeBack(true). */
+  get awaitedEnd(): RequestEnd | undefined {
+    if (this.#remaining <= 0 || this.#refusal !== "" || this.error !== "") return undefined;
+    const cutBytes = this.#cuts.reduce((sum, { large }) => sum + large.byteLength, 0);
+    const offset = this.#position - this.#requestStart + cutBytes;
+    if (this.#bulkBytes < 0) return new RequestEnd(offset, this.#remaining);
+    const bulkBytes = this.#large === undefined ? this.#bulkBytes : 0;
+    return new RequestEnd(offset + bulkBytes + 2, this.#remaining - 1);
+  }
+
+  /**
+   * Gives away the bytes after the newest request, as they were fed. `isWithNewest`: also that request, whole or not, which must
+   * not be used again. REQUIRES: `isWithNewest`, or that request is whole.
+   */
+  takeBack(isWithNewest: boolean): Buffer[] {
+    const bytes = this.#bytes;
+    const parts: Buffer[] = [];
+    let from = isWithNewest ? this.#requestStart : this.#position;
+    for (const { at, large } of isWithNewest ? this.#cuts : []) {
+      parts.push(bytes.subarray(from, this.#requestStart + at), ...large.giveAway());
+      from = this.#requestStart + at;
+    }
+    parts.push(bytes.subarray(from, this.#end), this.#rest?.subarray(this.#restAt) ?? NO_BYTES);
+    this.#owned = false;
+    this.rewind(NO_BYTES, 0, 0);
+    return parts;
+  }
+
+  /** Continues after a request that refuseCurrent() has skipped to its end. Returns false after any other error. */
+  continueAfterRefusal(): boolean {
+    if (this.#remaining !== 0 || this.#refusal === "") return false;
+    this.#forgetRequest();
+    return true;
+  }
+
+  #forgetRequest(): void {
+    this.#remaining = this.#bulkBytes = -1;
+    this.#largeBytes = this.#cuts.length = 0;
+    this.#large = undefined;
+    this.#refusal = this.error = "";
+    this.#partial.reset();
   }
 
   /** Nothing more will be fed, or asked for: the memory of an unfinished request is given back now. */
@@ -295,7 +371,9 @@ export class RequestParser {
       request.exchange(this.#partial);
     } else {
       this.#leaveCopy();
+      this.#cuts.length = 0;
       if (this.#position === this.#end) return this.#suspend(request);
+      this.trim();
       this.#requestStart = this.#position;
       if (this.#bytes[this.#position] !== ASTERISK) return this.#nextInline(request);
       const count = this.#readNumber(this.#position + 1);
@@ -336,7 +414,7 @@ export class RequestParser {
     this.#refusal = error;
     if (this.#bulkBytes >= 0) this.#bulkBytes += 2 - (this.#large?.received ?? 0);
     this.#large = undefined;
-    this.#largeBytes = 0;
+    this.#largeBytes = this.#cuts.length = 0;
     this.#partial.reset();
     return true;
   }
@@ -431,8 +509,12 @@ export class RequestParser {
     const start = this.#position;
     const end = Math.min(this.#end, start + length);
     this.#large.take(this.#bytes, start, end);
-    if (this.#large.isComplete) this.#position = end;
-    else this.#end = start;
+    if (this.#large.isComplete) {
+      this.#position = end;
+      return;
+    }
+    this.#end = start;
+    this.#cuts.push({ at: start - this.#requestStart, large: this.#large });
   }
 
   #endLarge(request: Request): void {
@@ -545,7 +627,6 @@ export class RequestParser {
     const length = this.#end - start;
     if (length + this.#largeBytes > this.#limits.requestBytesMax)
       return this.#refuseTooBig(request);
-    if (!this.#owned || start > 0) this.copyNumber++;
     if (!this.#owned || (start > 0 && this.#bytes.length > KEPT_BUFFER_BYTES_MAX)) {
       const bytes = Math.max(1024, length);
       const copy = this.#spare.length >= bytes ? this.#spare : Buffer.allocUnsafeSlow(bytes);

@@ -68,6 +68,13 @@ export class LargeArgument {
     this.#home = home;
   }
 
+  /** Returns the bytes that it has. They belong to the caller from now on. */
+  giveAway(): Buffer[] {
+    this.#slabs.length = 0;
+    this.#home = undefined;
+    return this.#head === undefined ? this.#writer.pieces.splice(0) : [this.#head];
+  }
+
   /** Gives its memory back. REQUIRES: nobody uses its pieces any more. */
   release(): void {
     this.#writer.pieces.length = 0;

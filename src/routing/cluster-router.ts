@@ -18,6 +18,7 @@
  */
 
 import type { Clock } from "../base/clock.ts";
+import type { MemoryAccount } from "../base/memory/memory-account.ts";
 import { type SlotHash, slotOfKeySlot, slotOfName } from "../base/slots/slot.ts";
 import { CLUSTER_LOST } from "../cluster/current-topology.ts";
 import type { SlotRun, TopologySet } from "../cluster/topology.ts";
@@ -52,6 +53,7 @@ import {
   watchPlan,
 } from "./forward-plans.ts";
 import type { Forwarder, ForwardUnit, RoutedNode } from "./forward-unit.ts";
+import { ForwardWindows } from "./forward-window.ts";
 import { Forwarding, SLOT_NOT_SERVED } from "./forwarding.ts";
 import type { ForwardPlan, Lane } from "./lane.ts";
 import { MapReaders } from "./map-readers.ts";
@@ -70,6 +72,7 @@ const NO_REPLY = Buffer.alloc(0);
 
 export interface RouterParts {
   readonly node: RoutedNode;
+  readonly account: MemoryAccount;
   readonly config: Config;
   readonly clock: Clock;
   readonly scripts: KnownScripts;
@@ -172,6 +175,10 @@ class ShortRoute {
     return this;
   }
 
+  get setId(): string | undefined {
+    return this.#set?.id;
+  }
+
   settle(): undefined {
     this.#client.routing ??= new ClientRouting();
     this.#forwarding.sendCommand(this.#client, this.#spec, this.#slot, this.#set);
@@ -194,6 +201,7 @@ export class ClusterRouter implements Router {
   readonly reads: ReplicaReads;
   readonly #texts: ScriptTexts;
   readonly #shortRoute: ShortRoute;
+  readonly #windows: ForwardWindows;
   #scatters = 0;
   #nextWatch = 0;
 
@@ -202,6 +210,7 @@ export class ClusterRouter implements Router {
     this.#config = parts.config;
     this.#clock = parts.clock;
     this.#users = parts.users;
+    this.#windows = new ForwardWindows(parts.account);
     this.#slotHash = parts.config.get("cluster-slot-hash");
     this.#texts = new ScriptTexts(parts.scripts, parts.node.topology);
     const { clock, config, node, executeHere } = parts;
@@ -532,7 +541,7 @@ export class ClusterRouter implements Router {
     else if (this.redirects.always(client)) return refuse(() => CROSS_SLOT);
     if (!sets.every((set) => set !== undefined) && !this.#holdsUnowned)
       return refuse(() => SLOT_NOT_SERVED);
-    return this.#answerLater(client, hasLarge(client.request), (finish) => {
+    return this.#answerLater(client, sets[0], hasLarge(client.request), (finish) => {
       this.#scatters++;
       const units = plan.units(finish);
       for (const [index, unit] of units.entries()) this.forwarding.send(client, unit, sets[index]);
@@ -546,7 +555,7 @@ export class ClusterRouter implements Router {
     makePlan: (finish: ForwardPlan["finish"]) => ForwardPlan,
     isParked = hasLarge(client.request),
   ): Route {
-    return this.#answerLater(client, isParked, (finish) =>
+    return this.#answerLater(client, set, isParked, (finish) =>
       this.forwarding.send(client, makePlan(finish), set),
     );
   }
@@ -557,6 +566,7 @@ export class ClusterRouter implements Router {
    */
   #answerLater(
     client: RoutedClient,
+    set: TopologySet | undefined,
     isParked: boolean,
     send: (finish: (reply: Buffer) => void) => void,
   ): Route {
@@ -573,7 +583,11 @@ export class ClusterRouter implements Router {
       send(this.#keepPlace(client));
       return undefined;
     };
-    return { kind: "settle", settle };
+    return { kind: "settle", setId: set?.id, settle };
+  }
+
+  awaitWindow(client: RoutedClient, setId: string): Promise<void> | undefined {
+    return this.#windows.enter(client, setId);
   }
 
   giveAnswer(client: RoutedClient): void {

@@ -72,8 +72,10 @@ export class Deferral {
 
   /** Called after the client's session has sent what it could. */
   onSent(): void {
-    const { outbox } = this.#client;
-    if (!this.#areAllBack || this.#timer !== undefined || outbox.isBlocked) return;
+    const { outbox, work, awaitsAdmission } = this.#client;
+    if (!this.#areAllBack || this.#timer !== undefined) return;
+    // Reserved memory must not wait for the client: a request that is to be sent again, or a reply after a hole.
+    if (outbox.isBlocked && (work.heldBytes === 0 || awaitsAdmission)) return;
     // Replies wait for a commit. The session sends again after it.
     if (!outbox.hasRoom && outbox.isGated) return;
     const units = [...this.#lanes].flatMap((lane) => lane.takeReturned());

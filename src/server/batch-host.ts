@@ -19,11 +19,12 @@ import type { Broker } from "../execution/pubsub/broker.ts";
 import { Request } from "../resp/request.ts";
 import type { ParserLimits } from "../resp/request-parser.ts";
 import { KeyBatch } from "../store/records/key-batch.ts";
-import { KeptInput } from "./inflow.ts";
-import type { InputSpill } from "./input-spill.ts";
-import type { Session } from "./session.ts";
-import { BATCH_REQUESTS, type SessionHost, VALUE_TOO_LONG } from "./session.ts";
-import { tooBigRequest } from "./session-memory.ts";
+import type { SessionHost } from "./session/session-state.ts";
+import type { Session } from "./session/session.ts";
+import { VALUE_TOO_LONG } from "./session/session-closer.ts";
+import { tooBigRequest } from "./session/session-memory.ts";
+import { BATCH_REQUESTS } from "./session/session-runner.ts";
+import type { Spiller } from "./session/spiller.ts";
 
 /** Number of sessions whose replies are sent together. */
 const SENT_TOGETHER = 8;
@@ -37,7 +38,7 @@ export interface BatchHostOptions {
   readonly dispatcher: Dispatcher;
   /** Undefined if this is not a node of a cluster: every command may run, and every committed reply may leave. */
   readonly authority: NodeAuthority | undefined;
-  readonly spill?: InputSpill | undefined;
+  readonly spiller: Spiller;
   onOpened(session: Session): void;
   onClosed(session: Session): void;
   onFatal(error: Error): void;
@@ -49,7 +50,7 @@ export class BatchHost implements SessionHost {
   readonly batch = Array.from({ length: BATCH_REQUESTS }, () => new Request());
   readonly scheduler: Scheduler;
   readonly account: MemoryAccount;
-  readonly keptInput: KeptInput;
+  readonly spiller: Spiller;
   /** Called after a bug, such as a failed assertion: ends the process. */
   readonly onFatal: (error: Error) => void;
   readonly #options: BatchHostOptions;
@@ -84,7 +85,7 @@ export class BatchHost implements SessionHost {
     this.scheduler = clock.scheduler;
     this.account = account;
     account.clock = clock;
-    this.keptInput = new KeptInput(account, options.spill);
+    this.spiller = options.spiller;
   }
 
   get committed(): number {
@@ -150,6 +151,11 @@ export class BatchHost implements SessionHost {
       this.server.tracking.endCommand(session);
     if (this.#blockedClients.isDue) this.#serveBlocked(session, wait === undefined);
     return wait;
+  }
+
+  refuse(session: Session, error: string): void {
+    this.#dispatcher.refuseSkipped(session, error);
+    if (this.#authority !== undefined) this.#mark(session);
   }
 
   #serveBlocked(session: Session, hasRun: boolean): void {

@@ -10,7 +10,7 @@ import type { MemoryAccount } from "../base/memory/memory-account.ts";
 import type { Config } from "../config/config.ts";
 import type { ClientRegistry } from "../execution/clients/client-registry.ts";
 import type { Statistics } from "../execution/statistics/statistics.ts";
-import type { Session } from "./session.ts";
+import type { Session } from "./session/session.ts";
 
 /** The lowest limit that has an effect, as in Redis: after a mistake a client can still connect and raise it. */
 const LIMIT_BYTES_MIN = 128 * 1024;
@@ -104,11 +104,12 @@ export class ClientEviction {
 }
 
 function takenBytes(session: Session): number {
-  const { isNoEvict, isClosed, parser, inflow, reply, memory, watchedKeys, context } = session;
+  const { isNoEvict, isClosed, parser, state, reply, memory, watchedKeys, context } = session;
   if (isNoEvict || isClosed) return 0;
   const watched = watchedKeys.size === 0 ? 0 : context.server.watchedKeys.bytesOf(session);
   // The input of a client that waits for the server is not its fault. Nor are bytes that it has taken from the account.
-  const isServed = session.isTurnDue || memory.isWaiting || (inflow.isClosed && session.isReplyDue);
+  const isServed =
+    state === "turn" || state === "memory" || (session.reader.isBehind && session.isReplyDue);
   const unreadBytes = isServed ? 0 : Math.max(parser.unreadBytes, parser.bufferedBytes);
   const subscribed = session.subscriber?.bytes ?? 0;
   return watched + subscribed + Math.max(0, unreadBytes + reply.pendingBytes - memory.takenBytes);

@@ -11,7 +11,7 @@ import type { Logger } from "../base/logger.ts";
 import type { Config } from "../config/config.ts";
 import type { BufferLimit } from "../config/kinds.ts";
 import type { Statistics } from "../execution/statistics/statistics.ts";
-import type { Session } from "./session.ts";
+import type { Session } from "./session/session.ts";
 
 export interface ClientLimitsOptions {
   readonly config: Config;
@@ -55,8 +55,8 @@ export class ClientLimits {
       // The runtime does not always report that a connection broke during a write. A Unix socket never has a port.
       const mayBeBroken = session.outbox.isBlocked && !session.isOnUnixSocket;
       if (mayBeBroken && session.socket.remotePort === undefined) session.socket.terminate();
-      session.lookForEnd();
-      const pending = session.reply.pendingBytes;
+      session.closer.lookForEnd();
+      const pending = session.reply.pendingBytes + session.outbox.spilledBytes;
       if (this.#isOverHardLimit(session, pending)) this.#end(session, pending);
       else if (softBytes > 0 && pending > softBytes) {
         if (this.#isTooSlow(session, nowMs, { softBytes, softSeconds }))
@@ -70,7 +70,7 @@ export class ClientLimits {
 
   /** Checks the hard limit of a client that gets bytes without asking: lines of MONITOR, or messages. */
   checkUnasked(session: Session): void {
-    const pending = session.reply.pendingBytes;
+    const pending = session.reply.pendingBytes + session.outbox.spilledBytes;
     if (pending > 0 && this.#isOverHardLimit(session, pending)) this.#end(session, pending);
   }
 
@@ -116,14 +116,14 @@ export class ClientLimits {
   ): boolean {
     const reader = this.#slowReaders.get(session);
     if (reader === undefined) {
-      this.#slowReaders.set(session, { sinceMs: nowMs, sentBytes: session.outbox.sentBytes });
+      this.#slowReaders.set(session, { sinceMs: nowMs, sentBytes: session.deliveredBytes });
       return false;
     }
     if (nowMs - reader.sinceMs < soft.softSeconds * 1000) return false;
     if (session.isSubscribed) return true;
-    if (session.outbox.sentBytes - reader.sentBytes < soft.softBytes) return true;
+    if (session.deliveredBytes - reader.sentBytes < soft.softBytes) return true;
     reader.sinceMs = nowMs;
-    reader.sentBytes = session.outbox.sentBytes;
+    reader.sentBytes = session.deliveredBytes;
     return false;
   }
 

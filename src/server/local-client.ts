@@ -13,8 +13,8 @@
 import type { StreamSocket } from "../base/net/stream-socket.ts";
 import type { User } from "../execution/access/user.ts";
 import { ClientRouting } from "../routing/client-routing.ts";
-import type { SessionHost } from "./session.ts";
-import { Session } from "./session.ts";
+import type { SessionHost } from "./session/session-state.ts";
+import { Session } from "./session/session.ts";
 
 /** Most bytes of replies that wait to be read. */
 const WINDOW_BYTES = 256 * 1024;
@@ -150,7 +150,7 @@ export class LocalClient {
   close(): void {
     if (this.#session.isClosed) return;
     this.#socket.end();
-    this.#session.close();
+    this.#session.closer.close();
     this.#session.context.server.watchedKeys.removeAll(this.#session);
     this.#onClose();
   }

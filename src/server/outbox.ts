@@ -9,12 +9,17 @@
  * On a node of a cluster each reply is marked with what it reveals. So waiting replies can be withdrawn if their frames may
  * never be committed. If the connection is to end instead, a hole that stays open holds them back.
  *
+ * Replies that may leave, but that the client does not take, can be spilled. They are then sent from the disk, before all others.
+ *
  * Invariant: gateEnds, gateTags and gateRounds ascend. Replies behind the last gate wait for it.
  */
 
 import { copyBytes, copyFewBytes } from "../base/bytes/bytes.ts";
+import type { SpillFile } from "../base/disk/spill-file.ts";
+import { SPILL_STEP_BYTES, Spool } from "../base/disk/spool.ts";
 import { ByteChunks } from "../base/memory/byte-chunks.ts";
 import { type MemoryAccount, SCARCE_BYTES_MAX } from "../base/memory/memory-account.ts";
+import { freeBuffer } from "../base/memory/slab-pool.ts";
 import type { StreamSocket } from "../base/net/stream-socket.ts";
 import { isLarge } from "../execution/reply-memory.ts";
 import type { Statistics } from "../execution/statistics/statistics.ts";
@@ -97,6 +102,8 @@ export class Outbox {
   #arrived: ByteChunks | undefined = undefined;
   /** Holes that stay open: the connection ends at the first of them. */
   #ends: Set<Piece> | undefined = undefined;
+  /** Undefined while no reply is on the disk. The outbox is blocked otherwise. */
+  #spilled: Spool | undefined = undefined;
 
   constructor(socket: StreamSocket, statistics: Statistics, account: MemoryAccount) {
     this.#socket = socket;
@@ -124,7 +131,11 @@ export class Outbox {
   }
 
   get isEmpty(): boolean {
-    return this.reply.length === 0 && this.reply.pieces.length === 0;
+    return this.reply.length === 0 && this.reply.pieces.length === 0 && this.#spilled === undefined;
+  }
+
+  get spilledBytes(): number {
+    return this.#spilled?.length ?? 0;
   }
 
   get isLong(): boolean {
@@ -137,7 +148,8 @@ export class Outbox {
 
   /** Hot. */
   get isShort(): boolean {
-    return this.reply.length <= this.#shortBytesMax && this.reply.pieces.length === 0;
+    const { length, pieces } = this.reply;
+    return length <= this.#shortBytesMax && pieces.length === 0 && this.#spilled === undefined;
   }
 
   /**
@@ -147,7 +159,8 @@ export class Outbox {
   isFull(isHolding: boolean): boolean {
     const { pieces, openHoles, pendingBytes } = this.reply;
     if ((isHolding && isLarge(this.reply)) || pendingBytes > this.#account.freeBytes) return true;
-    if (this.isBlocked && pieces[0]?.own !== undefined) return true;
+    if (this.#spilled !== undefined || (this.isBlocked && pieces[0]?.own !== undefined))
+      return true;
     const count = openHoles + this.joinedCount;
     if (count >= HOLES_MAX || count * this.#lastBytes >= this.#shareBytes) return true;
     return count * this.#expectedBytes >= HOLE_BYTES_MAX;
@@ -280,19 +293,64 @@ export class Outbox {
   /** Whether all replies before the place of endAt() have been sent. */
   get isAtEnd(): boolean {
     const first = this.reply.pieces[0];
-    return first?.at === 0 && this.#ends?.has(first) === true;
+    return first?.at === 0 && this.#ends?.has(first) === true && this.#spilled === undefined;
   }
 
-  /** Sends all replies that may leave. The socket may call this again during a write; the outer call then sends the rest. */
-  send(passed: Passed): void {
+  /**
+   * Sends all replies that may leave. The socket may call this again during a write; the outer call then sends the rest.
+   * Returns true if it has blocked itself after a step of spilled replies. Throws a DiskError if those cannot be read.
+   */
+  send(passed: Passed): boolean {
     this.#isAsked = true;
-    if (this.#isSending) return;
+    if (this.#isSending) return false;
     this.#isSending = true;
+    let hasYielded = false;
     while (this.#isAsked) {
       this.#isAsked = false;
+      if (this.#spilled !== undefined && this.#sendSpilled(this.#spilled)) hasYielded = true;
       this.#sendReady(passed);
     }
     this.#isSending = false;
+    return hasYielded;
+  }
+
+  /** Moves a step of the replies that the socket has refused to the disk, until `bytesMax` are there. Returns false if none have moved. */
+  spill(file: SpillFile, passed: Passed, bytesMax = Number.POSITIVE_INFINITY): boolean {
+    if (!this.isBlocked || this.#isSending) return false;
+    const spool = this.#spilled ?? new Spool(file);
+    const [socket, before] = [this.#socket, spool.length];
+    const end = Math.min(bytesMax, before + SPILL_STEP_BYTES);
+    this.#socket = {
+      write: (bytes, start, count) =>
+        spool.write(
+          bytes.subarray(start, start + Math.min(count, Math.max(0, end - spool.length))),
+        ),
+    };
+    this.isBlocked = false;
+    this.#sendReady(passed);
+    this.isBlocked = true;
+    this.#socket = socket;
+    // They count as sent when they leave the disk.
+    this.#count(before - spool.length);
+    if (spool.length > 0) this.#spilled = spool;
+    return spool.length > before;
+  }
+
+  #sendSpilled(spool: Spool): boolean {
+    const leftBytes = spool.length - 2 * SPILL_STEP_BYTES;
+    while (spool.length > 0 && !this.isBlocked) {
+      this.isBlocked = spool.length <= leftBytes;
+      if (this.isBlocked) return true;
+      const bytes = spool.peek(0);
+      const written = Math.max(0, this.#socket.write(bytes, 0, bytes.length));
+      if (this.#spilled === undefined) return false;
+      this.isBlocked = written < bytes.length;
+      this.#count(written);
+      spool.drop(written);
+      freeBuffer(bytes);
+    }
+    if (spool.length === 0) this.#spilled = undefined;
+    return false;
   }
 
   #sendReady(passed: Passed): void {
@@ -312,12 +370,15 @@ export class Outbox {
   /** Called when the socket has closed and the session continues. Replies wait as before, and are dropped when they may leave. */
   discard(): void {
     this.#socket = NOWHERE;
+    this.#spilled?.clear();
+    this.#spilled = undefined;
   }
 
   /** Drops all replies after the connection has closed. */
   clear(): void {
     this.isBlocked = false;
     this.#isCleared = true;
+    this.discard();
     for (const piece of this.reply.pieces.splice(0)) freePiece(piece);
     this.reply.openHoles = 0;
     this.#clearGates();

@@ -6,6 +6,7 @@
  */
 
 import type { Clock, Timer } from "../base/clock.ts";
+import type { SpillFile } from "../base/disk/spill-file.ts";
 import type { Logger } from "../base/logger.ts";
 import type { MemoryAccount } from "../base/memory/memory-account.ts";
 import type { ProcessMemory } from "../base/memory/process-memory.ts";
@@ -49,7 +50,6 @@ import type { Store } from "../store/store.ts";
 import { BatchHost } from "./batch-host.ts";
 import { ClientEviction } from "./client-eviction.ts";
 import { ClientLimits } from "./client-limits.ts";
-import type { InputSpill } from "./input-spill.ts";
 import { KeyPreview } from "./key-preview.ts";
 import { LocalClient } from "./local-client.ts";
 import { makeMessaging, startMessaging } from "./messaging.ts";
@@ -58,10 +58,11 @@ import { NodeVisit, type NodeVisitParts } from "./peers/node-visit.ts";
 import { PeerLink } from "./peers/peer-link.ts";
 import { ConnectionAdmission } from "./ports/admission.ts";
 import { Listeners, type SessionFactory } from "./ports/listeners.ts";
-import { Session } from "./session.ts";
+import { Session } from "./session/session.ts";
+import { Spiller } from "./session/spiller.ts";
+import { StalledClients } from "./session/stalled-clients.ts";
 import { applyEncodingLimits, followSettings } from "./settings.ts";
 import { StallWatch } from "./stall-watch.ts";
-import { StalledClients } from "./stalled-clients.ts";
 import { TroubleLog } from "./trouble-log.ts";
 
 export interface ServerOptions {
@@ -72,8 +73,8 @@ export interface ServerOptions {
   readonly logger: Logger;
   readonly host: Host;
   readonly processMemory: ProcessMemory;
-  /** Undefined: input for which there is no memory stays there nevertheless. */
-  readonly spill?: InputSpill | undefined;
+  /** Undefined: the bytes of waiting clients stay in memory. */
+  readonly spill?: SpillFile | undefined;
   readonly runId: string;
   /** Undefined: not a node of a cluster. */
   readonly cluster?: RoutedNode;
@@ -150,6 +151,7 @@ export class Server {
       statistics,
       limits: this.#limits,
       account: options.account,
+      spill: options.spill,
       clients: this.#clients,
       ...access,
       slowLog: new SlowLog(),
@@ -182,7 +184,7 @@ export class Server {
       server: this.#context,
       dispatcher: this.#dispatcher,
       authority: this.#authority,
-      spill: options.spill,
+      spiller: new Spiller({ ...options, file: options.spill, sessions: this.#sessions }),
       onOpened: (session) => this.#sessions.add(session),
       onClosed: (session) => this.#onClosed(session),
       onFatal: options.onFatal,
@@ -191,8 +193,7 @@ export class Server {
     this.#mesh = startMessaging(this.#context, node, this.#router?.redirects, shared);
     this.#followPauses();
     if (node !== undefined) this.#followTopology(node);
-    const { account, keptInput } = this.#host;
-    this.#stalled = new StalledClients({ account, keptInput, logger });
+    this.#stalled = new StalledClients(options.account);
     this.#eviction = new ClientEviction({ ...options, clients: this.#clients, statistics });
     this.#troubles = new TroubleLog(logger);
     this.stalls = new StallWatch(this.#context, options.processMemory);
@@ -207,6 +208,7 @@ export class Server {
   ): ClusterRouter {
     return new ClusterRouter({
       node,
+      account: this.#options.account,
       config: this.#options.config,
       clock: this.#options.clock,
       blockedClients: parts.blockedClients,
@@ -503,6 +505,8 @@ export class Server {
       await new Promise<void>((resolve) => clock.after(DRAIN_POLL_MS, resolve));
     }
     for (const session of [...clients.all()]) session.kill();
+    this.#host.spiller.stop();
+    this.#options.spill?.tidy();
     this.#migrateLinks.close();
     this.#router?.forwarding.stop();
     this.#loopback?.close();
@@ -530,7 +534,7 @@ export class Server {
   }
 
   #tick(): void {
-    const { clock } = this.#options;
+    const { clock, config } = this.#options;
     const { statistics, store } = this.#context;
     const clients = this.#clients;
     statistics.tick();
@@ -546,9 +550,9 @@ export class Server {
     }
     const nowMs = clock.monotonicMs();
     this.#limits.check([...clients.all()], nowMs);
-    this.#stalled.check(this.#sessions, nowMs);
+    this.#stalled.check(this.#sessions, nowMs, config.get("memory-wait-timeout") * 1000);
     this.#eviction.check();
-    this.#options.spill?.closeIfUnused();
+    this.#options.spill?.tidy();
   }
 }
 

@@ -258,7 +258,7 @@ test(
 );
 
 test(
-  "clients that each leave less than a megabyte lying wait in their sockets once all have much, and others are served",
+  "clients that each leave less than a megabyte lying are spilled once all have much, and others are served",
   async () => {
     const honest = await RawConnection.open(dkv.port);
     const unfinished = encodeRequest(["SET", "k", "x".repeat(1_000_000)]).subarray(0, 950_000);
@@ -272,10 +272,8 @@ test(
       }
     };
     expect(await peakBytes(talk())).toBeLessThan(BUDGET_BYTES);
-    const waiting = /memory_waiting_clients:(\d+)/.exec(await ask(honest, "INFO", "dkv"));
-    expect(Number(waiting?.[1])).toBeGreaterThan(300);
-    expect(await ask(honest, "CONFIG", "SET", "maxmemory-clients", "1mb")).toBe("+OK");
-    expect(await ask(honest, "INFO", "stats")).toMatch(/evicted_clients:[1-9]/);
+    expect(await ask(honest, "SET", "large", "x".repeat(20_000_000))).toBe("+OK");
+    expect(await ask(honest, "INFO", "dkv")).toMatch(/spill_bytes:[1-9]/);
     for (const client of clients) client.terminate();
     honest.close();
   },

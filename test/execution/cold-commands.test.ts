@@ -3,7 +3,7 @@ import { expect, test } from "bun:test";
 import { loadUpcoming } from "../../src/execution/dispatch/upcoming-keys.ts";
 import { commandOf } from "../../src/execution/table/command-table.ts";
 import { Request } from "../../src/resp/request.ts";
-import type { Session } from "../../src/server/session.ts";
+import type { Session } from "../../src/server/session/session.ts";
 import type { Store } from "../../src/store/store.ts";
 import { COLD_READ, UnitWork } from "../../src/store/units/interrupt.ts";
 import { memoryStoreOptions } from "../store/memory-store.ts";

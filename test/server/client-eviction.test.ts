@@ -29,7 +29,7 @@ function sendUnfinished({ session }: FakeClient, bytes: number): void {
 }
 
 test("ClientEviction ends those who take the most, and none that must stay", () => {
-  const clients = new FakeClients(4 << 20);
+  const clients = new FakeClients();
   const { eviction, statistics } = evictionOf(clients, new MemoryLimit(20, true));
   const all = [900_000, 300_000, 500_000, 400_000].map((bytes) => {
     const client = clients.open();
@@ -53,7 +53,7 @@ test("ClientEviction ends those who take the most, and none that must stay", () 
 });
 
 test("ClientEviction counts what an unfinished request of many short arguments takes", () => {
-  const clients = new FakeClients(4 << 20);
+  const clients = new FakeClients();
   const { eviction } = evictionOf(clients, new MemoryLimit(0, true));
   const { session } = clients.open();
   const request = encodeRequest(["MGET", ...new Array<string>(50_000).fill("k")]);
@@ -65,7 +65,7 @@ test("ClientEviction counts what an unfinished request of many short arguments t
 });
 
 test("ClientEviction counts no memory for arguments that were only announced", () => {
-  const clients = new FakeClients(4 << 20);
+  const clients = new FakeClients();
   const { eviction } = evictionOf(clients, new MemoryLimit(0, true));
   const { session } = clients.open();
   session.onData(Buffer.from(`*1000000\r\n${"$1\r\nk\r\n".repeat(100)}`));
@@ -74,7 +74,7 @@ test("ClientEviction counts no memory for arguments that were only announced", (
 });
 
 test("ClientEviction counts no replies that have left", async () => {
-  const clients = new FakeClients(4 << 20);
+  const clients = new FakeClients();
   const { eviction, statistics } = evictionOf(clients, new MemoryLimit(2_000_000, false));
   for (let i = 0; i < 10; i++) {
     const client = clients.open();
@@ -93,7 +93,7 @@ test("ClientEviction counts no replies that have left", async () => {
 });
 
 test("ClientEviction counts no commands that wait for their turn: those clients read what they get", async () => {
-  const clients = new FakeClients(4 << 20);
+  const clients = new FakeClients();
   const { eviction, statistics } = evictionOf(clients, new MemoryLimit(2_000_000, false));
   const streaming = Array.from({ length: 10 }, () => clients.open());
   for (const client of streaming) {
@@ -101,7 +101,7 @@ test("ClientEviction counts no commands that wait for their turn: those clients 
     client.send(["SPEND", "5"], ...Array.from({ length: 20_000 }, () => ["SPEND", "0.01"]));
     eviction.note(client.session);
   }
-  expect(streaming.map(({ session }) => session.isTurnDue)).toEqual(streaming.map(() => true));
+  expect(streaming.map(({ session }) => session.state === "turn")).toEqual(streaming.map(() => true));
   expect(statistics.evictedClients).toBe(0);
   await clients.turns(7000);
   eviction.check();
@@ -110,19 +110,19 @@ test("ClientEviction counts no commands that wait for their turn: those clients 
 });
 
 test("ClientEviction counts clients that will ask for nothing more, and do not read", () => {
-  const clients = new FakeClients(4 << 20);
+  const clients = new FakeClients();
   const { eviction, statistics } = evictionOf(clients, new MemoryLimit(2_000_000, false));
   for (let i = 0; i < 5; i++) {
     const client = clients.open();
     client.send(["REPLY", "900000"]);
-    client.session.onEnd();
+    client.session.closer.onEnd();
     eviction.note(client.session);
   }
   expect(statistics.evictedClients).toBeGreaterThan(1);
 });
 
 test("ClientEviction ends nobody without a limit", () => {
-  const clients = new FakeClients(4 << 20);
+  const clients = new FakeClients();
   const { eviction } = evictionOf(clients, new MemoryLimit(0, true));
   const all = Array.from({ length: 30 }, () => clients.open());
   for (const client of all) {
@@ -133,7 +133,7 @@ test("ClientEviction ends nobody without a limit", () => {
 });
 
 test("ClientEviction ends a subscriber that is far behind only once the process has no memory left", () => {
-  const clients = new FakeClients(4 << 20);
+  const clients = new FakeClients();
   const { eviction } = evictionOf(clients, new MemoryLimit(1 << 30, false));
   const [far, near] = [clients.open(), clients.open()];
   const deliver = () =>

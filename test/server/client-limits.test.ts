@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import { ClientLimits, type ClientLimitsOptions } from "../../src/server/client-limits.ts";
-import type { Session } from "../../src/server/session.ts";
+import type { Session } from "../../src/server/session/session.ts";
 import { FakeClients } from "../support/fake-clients.ts";
 import { takeMemory } from "../support/taken-memory.ts";
 
@@ -20,7 +20,7 @@ test("ClientLimits ends connections that have broken while they were written to"
   const killed: string[] = [];
   const session = (name: string, isBlocked: boolean, remotePort: number | undefined) =>
     ({
-      ...{ outbox: { isBlocked }, reply: { pendingBytes: 0 }, lookForEnd: () => undefined },
+      ...{ outbox: { isBlocked, spilledBytes: 0 }, reply: { pendingBytes: 0 }, closer: { lookForEnd: () => undefined } },
       socket: { remotePort, terminate: () => killed.push(name) },
       isOnUnixSocket: name === "slow on a Unix socket",
     }) as unknown as Session;
@@ -34,9 +34,9 @@ test("ClientLimits ends a client that has done nothing for the time-out, not one
   const limits = limitsWith(10);
   const ended: string[] = [];
   const session = (name: string, isHeldBack = false) => ({
-    ...{ outbox: { isBlocked: false }, movedBytes: 0, socket: {} },
+    ...{ outbox: { isBlocked: false, spilledBytes: 0 }, movedBytes: 0, socket: {} },
     ...{ reply: { pendingBytes: 0 }, isHeldBack, isMonitor: false },
-    lookForEnd: () => undefined,
+    closer: { lookForEnd: () => undefined },
     closeAfterReplies: () => ended.push(name),
   });
   const [idle, waiting, reading] = [session("idle"), session("waiting", true), session("reading")];
@@ -51,7 +51,7 @@ test("ClientLimits ends a client that has done nothing for the time-out, not one
 
 test("ClientLimits ends no client that still sends, or whose large request waits for memory", async () => {
   const limits = limitsWith(10);
-  const clients = new FakeClients(4 << 20);
+  const clients = new FakeClients();
   const [writing, silent, waiting] = [clients.open(), clients.open(), clients.open()];
   for (const client of [writing, silent]) {
     client.send(["REPLY", "2000000"], ["PING"]);

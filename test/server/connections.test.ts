@@ -188,6 +188,7 @@ test("a client that writes for ever and reads nothing is closed", async () => {
   const client = await open();
   const key = "k".repeat(1000);
   expect(await ask(client, "SET", key, "x".repeat(1000))).toBe("OK");
+  await ask(client, "CONFIG", "SET", "client-query-buffer-limit", "16mb");
   const request = Buffer.from(encodeRequest(["GET", key]));
   const pipeline = Buffer.alloc(request.length * 100_000, request);
   const outcome = writeThenRead(pipeline, 1).catch((error: Error) => error);
@@ -195,6 +196,7 @@ test("a client that writes for ever and reads nothing is closed", async () => {
   const memory = String(await ask(client, "INFO", "memory"));
   expect(Number(/used_memory_rss:(\d+)/.exec(memory)?.[1])).toBeLessThan(512 << 20);
   expect(await outcome).toBeInstanceOf(Error);
+  await ask(client, "CONFIG", "SET", "client-query-buffer-limit", "1gb");
 }, 120_000);
 
 describe("MONITOR", () => {

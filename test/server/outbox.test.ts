@@ -11,7 +11,7 @@ import { Statistics } from "../../src/execution/statistics/statistics.ts";
 import type { Effect } from "../../src/execution/withdraw-replies.ts";
 import type { Piece } from "../../src/resp/reply-writer.ts";
 import { Outbox } from "../../src/server/outbox.ts";
-import type { Session } from "../../src/server/session.ts";
+import type { Session } from "../../src/server/session/session.ts";
 
 type Step =
   | {

@@ -279,7 +279,7 @@ for (const length of [100, 10_000, 60_000, 1_000_000, 2_000_000]) {
 }
 
 test("a pipeline that takes long lets others in between, and is answered whole and in order", async () => {
-  const clients = new FakeClients(4 << 20);
+  const clients = new FakeClients();
   const [slow, quick] = [clients.open(), clients.open()];
   slow.read(1_000_000);
   quick.read(1_000_000);
@@ -300,7 +300,7 @@ test("a pipeline that takes long lets others in between, and is answered whole a
 });
 
 test("Session runs no command while it is told of a commit: this node may be about to give its role away", async () => {
-  const clients = new FakeClients(4 << 20);
+  const clients = new FakeClients();
   const client = clients.open();
   client.read(10_000_000);
   clients.frames.tag = 1;

@@ -6,7 +6,7 @@ import { FakeClients } from "../support/fake-clients.ts";
 const MIB = 1 << 20;
 
 test("a client that sends one command waits for one turn, however many others stream theirs", async () => {
-  const clients = new FakeClients(4 * MIB);
+  const clients = new FakeClients();
   const work = Array.from({ length: 640 }, () => ["SPEND", "0.1"]);
   const streaming = Array.from({ length: 100 }, () => clients.open());
   for (const client of streaming) {
@@ -27,7 +27,7 @@ test("a client that sends one command waits for one turn, however many others st
 });
 
 test("a session with a long pipeline runs for about one quota at a time", () => {
-  const clients = new FakeClients(4 * MIB);
+  const clients = new FakeClients();
   const work = Array.from({ length: 640 }, () => ["SPEND", "0.01"]);
   const spentMs = Array.from({ length: 20 }, () => {
     const sinceMs = clients.clock.monotonicMs();
@@ -39,7 +39,7 @@ test("a session with a long pipeline runs for about one quota at a time", () => 
 });
 
 test("a turn ends in time, however many clients bring work in it", async () => {
-  const clients = new FakeClients(4 * MIB);
+  const clients = new FakeClients();
   const readers = Array.from({ length: 300 }, () => clients.open());
   let sinceMs = clients.clock.monotonicMs();
   for (const reader of readers) {
@@ -58,7 +58,7 @@ test("a turn ends in time, however many clients bring work in it", async () => {
 });
 
 test("a turn ends in time, however many commands end their waits in it", async () => {
-  const clients = new FakeClients(4 * MIB);
+  const clients = new FakeClients();
   const readers = Array.from({ length: 300 }, () => clients.open());
   for (const reader of readers) {
     reader.read(MIB);
@@ -74,7 +74,7 @@ test("a turn ends in time, however many commands end their waits in it", async (
 });
 
 test("the queue gets its share while other clients use up every turn", async () => {
-  const clients = new FakeClients(4 * MIB);
+  const clients = new FakeClients();
   const open = (count: number) => Array.from({ length: count }, () => clients.open());
   const [early, late] = [open(30), open(200)];
   for (const client of [...early, ...late]) client.read(MIB);
@@ -90,7 +90,7 @@ test("the queue gets its share while other clients use up every turn", async () 
 });
 
 test("a socket is read while its command waits, also after a wait in the queue", async () => {
-  const clients = new FakeClients(4 * MIB);
+  const clients = new FakeClients();
   const [single, twice, ahead, sliced] = [1, 2, 3, 4].map(() => clients.open());
   sliced!.send(...Array.from({ length: 100 }, () => ["SPEND", "1"]), ["HOLD"]);
   for (let i = 0; i < 10; i++) clients.open().send(["SPEND", "50"]);
@@ -110,7 +110,7 @@ test("a socket is read while its command waits, also after a wait in the queue",
 });
 
 test("commands run less far ahead of slow readers once many have unread replies", async () => {
-  const clients = new FakeClients(4 * MIB);
+  const clients = new FakeClients();
   const readers = Array.from({ length: 100 }, () => clients.open());
   for (const reader of readers)
     reader.send(...Array.from({ length: 200 }, () => ["REPLY", "10000"]));
@@ -123,7 +123,7 @@ test("commands run less far ahead of slow readers once many have unread replies"
 });
 
 test("the queue has its short share again once the other clients leave time", async () => {
-  const clients = new FakeClients(4 * MIB);
+  const clients = new FakeClients();
   const all = Array.from({ length: 330 }, () => clients.open());
   for (const client of all) client.read(MIB);
   for (const client of all) client.send(["SPEND", "3"]);
@@ -137,21 +137,21 @@ test("the queue has its short share again once the other clients leave time", as
 });
 
 test("kept chunks stay counted while a command waits and much input waits after it", async () => {
-  const clients = new FakeClients(4 * MIB);
+  const clients = new FakeClients();
   const client = clients.open();
   client.read(MIB);
   for (let i = 0; i < 10; i++) clients.open().send(["SPEND", "50"]);
   client.send(["HOLD"]);
   for (let i = 0; i < 3; i++) client.session.onData(Buffer.from("PING\r\n".repeat(20_000)));
   await clients.turns(30);
-  expect(client.session.inflow.keptBytes).toBeGreaterThan(2 * 6 * 20_000);
+  expect(client.session.keptBytes).toBeGreaterThan(2 * 6 * 20_000);
   clients.letGo();
   await clients.turns(10);
   expect(client.session.outbox.sentBytes / 5).toBe(60_001);
 });
 
 test("a pipeline that scarce memory has stopped continues if the scarcity ends in that moment", async () => {
-  const clients = new FakeClients(4 * MIB);
+  const clients = new FakeClients();
   const client = clients.open();
   client.send(["HOLD"], ["REPLY", "20000"], ["PING"]);
   clients.account.count(8 * MIB);
@@ -166,7 +166,7 @@ test("a pipeline that scarce memory has stopped continues if the scarcity ends i
 });
 
 test("a reply leaves before the waiting work of its turn", () => {
-  const clients = new FakeClients(4 * MIB);
+  const clients = new FakeClients();
   clients.open().send(...Array.from({ length: 640 }, () => ["SPEND", "0.1"]));
   const quick = clients.open();
   quick.read(MIB);

@@ -11,9 +11,11 @@ import { SYSTEM_USER } from "../../src/execution/access/user.ts";
 import type { ServerContext } from "../../src/execution/handler.ts";
 import { Statistics } from "../../src/execution/statistics/statistics.ts";
 import { Request } from "../../src/resp/request.ts";
-import { KeptInput } from "../../src/server/inflow.ts";
-import type { InputSpill } from "../../src/server/input-spill.ts";
-import { BATCH_REQUESTS, Session, type SessionHost } from "../../src/server/session.ts";
+import type { SpillFile } from "../../src/base/disk/spill-file.ts";
+import { Session } from "../../src/server/session/session.ts";
+import { BATCH_REQUESTS } from "../../src/server/session/session-runner.ts";
+import type { SessionHost } from "../../src/server/session/session-state.ts";
+import { Spiller } from "../../src/server/session/spiller.ts";
 import { encodeRequest } from "./raw-connection.ts";
 import { SimulatedClock } from "./simulated-clock.ts";
 
@@ -59,14 +61,14 @@ export class FakeClient {
 
   #close(): void {
     this.isClosed = true;
-    this.session.onClose();
+    this.session.closer.onClose();
   }
 }
 
 export class FakeClients {
   readonly clock = new SimulatedClock(1_700_000_000_000, true);
   readonly account = new MemoryAccount(128 << 20);
-  readonly keptInput: KeptInput;
+  readonly limits = { bulkBytesMax: 1 << 30, requestBytesMax: 1 << 30 };
   readonly sessions = new Set<Session>();
   /** What commands depend on from now on, and how far frames are committed. */
   readonly frames = { tag: 0, committed: 0 };
@@ -76,9 +78,8 @@ export class FakeClients {
   #isRunning = false;
   #nextId = 1;
 
-  constructor(inflowBytes: number, spill?: InputSpill) {
-    this.keptInput = new KeptInput({ limitBytes: 32 * inflowBytes }, spill);
-    this.#host = this.#makeHost();
+  constructor(spill?: SpillFile) {
+    this.#host = this.#makeHost(spill);
   }
 
   open(): FakeClient {
@@ -114,19 +115,20 @@ export class FakeClients {
     return undefined;
   }
 
-  #makeHost(): SessionHost {
-    const { clock, account, keptInput } = this;
+  #makeHost(file: SpillFile | undefined): SessionHost {
+    const { clock, account, sessions, limits } = this;
     const nextTurn = () => new Promise<void>((resolve) => clock.immediate(resolve));
     const server = {
       ...{ clock, statistics: new Statistics(0), store: { nowMs: clock.wallMs(), nextTurn } },
       account,
+      logger: { warn: () => undefined },
       clients: { leavePause: () => undefined, isBlocked: () => false },
     };
     const isRunning = () => this.#isRunning;
     const { frames } = this;
     return {
-      ...{ server: server as unknown as ServerContext, account, keptInput },
-      ...{ limits: { bulkBytesMax: 1 << 30, requestBytesMax: 1 << 30 } },
+      ...{ server: server as unknown as ServerContext, account, limits },
+      spiller: new Spiller({ account, clock, file, sessions }),
       batch: Array.from({ length: BATCH_REQUESTS }, () => new Request()),
       scheduler: clock.scheduler,
       ...{ confirmed: 0, ticks: 0, batchRound: 0 },

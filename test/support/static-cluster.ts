@@ -3,6 +3,7 @@
  * links in memory that do what a test wants. Nothing is replicated: a replica holds what a test puts there.
  */
 
+import { memorySpill } from "./memory-spill.ts";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -513,6 +514,7 @@ export class StaticCluster {
       },
     };
     server = new Server({
+      spill: memorySpill(),
       account,
       config,
       store,

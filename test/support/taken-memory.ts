@@ -1,7 +1,8 @@
 /** Lets a test have the memory of a server, so that clients wait for it. */
+import { askAll } from "./dkv-cluster.ts";
 import type { HolderKind, MemoryAccount } from "../../src/base/memory/memory-account.ts";
 
-/** Takes the seat of `kind`, and the pool but for `leftBytes`. Returns the function that gives them back. */
+/** Takes the overdraft of `kind`, and the pool but for `leftBytes`. Returns the function that gives them back. */
 export function takeMemory(account: MemoryAccount, leftBytes = 0, kind: HolderKind = "client") {
   const holders = [account.poolBytes - leftBytes - account.heldBytes, account.holderBytesMax].map(
     (bytes) => {
@@ -13,4 +14,11 @@ export function takeMemory(account: MemoryAccount, leftBytes = 0, kind: HolderKi
   return (): void => {
     for (const holder of holders) account.give(holder, holder.heldBytes);
   };
+}
+
+/** Returns the numbers of a server's INFO by their names. */
+export async function infoNumbers(port: number): Promise<Record<string, number>> {
+  const [text] = await askAll(port, [["INFO", "clients", "dkv"]]);
+  const fields = `${text}`.matchAll(/^(\w+):(\d+)\r$/gm);
+  return Object.fromEntries(fields.map(([, name, digits]) => [name, Number(digits)]));
 }

@@ -3,7 +3,7 @@
  * that includes the runtime, its Workers, Lua, the buffers of replication, and garbage.
  *
  *     0 ─────────────── calm ──────────────── high ──────── full ──── maxmemory
- *       caches and the         they keep        they give way    no seat takes more until they have
+ *       caches and the         they keep        they give way    no overdraft grows until they have
  *       log get their shares   their size
  *
  * The order of giving way: garbage, block cache and images, segments of the log, the filters of tables, and last compiled code. A wide
@@ -247,7 +247,7 @@ export class MemoryKeeper {
     if (this.#indexSteps?.next().done === false) this.wake();
     this.#collect();
     this.#measure();
-    // The bytes of a seat may not be resident yet. The margin has room for those of the pool.
+    // The bytes of an overdraft may not be resident yet. The margin has room for those of the pool.
     const comingBytes = Math.max(0, account.heldBytes - account.poolBytes) + account.lackedBytes;
     const lackingBytes = comingBytes - this.#roomBelow(1);
     if (lackingBytes > 0) this.#giveWay(comingBytes);
@@ -261,7 +261,6 @@ export class MemoryKeeper {
       segments.isWideLeaving;
     const headroomBytes = this.#roomBelow(FULL_MARGINS);
     const isTight = lackingBytes > 0 && count === SEGMENTS_MIN;
-    account.spareBytes = this.#roomBelow(1);
     account.isExhausted = !hasMore && headroomBytes < 0;
     this.#limitTables(hasMore ? 0 : -headroomBytes);
     account.setHeadroom(hasMore ? headroomBytes : Number.POSITIVE_INFINITY, isTight);

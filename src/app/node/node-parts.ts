@@ -3,6 +3,7 @@
 import { INVARIANTS } from "../../base/assert.ts";
 import type { Clock } from "../../base/clock.ts";
 import type { FileSystem } from "../../base/disk/file-system.ts";
+import { SPILL_KEY_BYTES, SpillFile } from "../../base/disk/spill-file.ts";
 import type { RootLogger } from "../../base/logger.ts";
 import type { MemoryAccount } from "../../base/memory/memory-account.ts";
 import type { ProcessMemory } from "../../base/memory/process-memory.ts";
@@ -16,7 +17,6 @@ import { DumpFile } from "../../migration/export/dump-file.ts";
 import { LiveExport } from "../../migration/export/live-export.ts";
 import { SnapshotExports } from "../../migration/export/snapshot-export.ts";
 import { openIndexes } from "../../search/index/indexes.ts";
-import { InputSpill } from "../../server/input-spill.ts";
 import type { Server, ServerOptions } from "../../server/server.ts";
 import { readOnlyMemoryBytes } from "../../store/open-read-only.ts";
 import type { SlowCause } from "../../store/store-options.ts";
@@ -157,7 +157,12 @@ export function serverOptions(parts: NodeParts): Omit<ServerOptions, "store"> {
     logger: logger.child("server"),
     rdbSender: new LiveExport({ ...named, exports }),
     dumpWriter: new DumpFile({ ...named, exports }),
-    spill: new InputSpill({ ...parts, minFreeDiskBytes: () => config.get("min-free-disk") }),
+    spill: new SpillFile({
+      ...parts,
+      key: parts.random(SPILL_KEY_BYTES),
+      bytesMax: () => config.get("max-spill"),
+      minFreeDiskBytes: () => config.get("min-free-disk"),
+    }),
     ring: parts.ring,
     tls: parts.tls,
     runId: Buffer.from(parts.random(RUN_ID_BYTES)).toString("hex"),

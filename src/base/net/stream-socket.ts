@@ -10,6 +10,8 @@ export interface StreamSocket {
   readonly fd?: number;
   /** Bytes on their way, in either direction, that the socket itself keeps in memory. */
   readonly heldBytes?: number;
+  /** Set if only so many of the bytes that write() has refused may leave the reply buffer. */
+  readonly spillableBytes?: number;
   /**
    * Takes up to `count` bytes and returns their number, or −1 if the connection has ended. The caller may reuse `bytes` at
    * once. After a short write, onDrain() reports that there is room again.

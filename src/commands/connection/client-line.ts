@@ -66,7 +66,10 @@ export function clientLine(client: Client, context: CommandContext): string {
     ["sub", names?.channel.size ?? 0],
     ["psub", names?.pattern.size ?? 0],
     ["ssub", names?.shard.size ?? 0],
-    ["multi", transaction === undefined ? -1 : transaction.specs.length],
+    [
+      "multi",
+      transaction === undefined ? -1 : transaction.specs.length + (transaction.spilled?.count ?? 0),
+    ],
     ...(server.config.isRedis74 ? [["watch", client.watchedKeys.size] as [string, number]] : []),
     ["qbuf", queryBytes],
     ["qbuf-free", 0],

@@ -11,9 +11,18 @@ const BYTES_FREE = 64 * 1024;
 /** Memory of a queued command besides its request: its places in five arrays. */
 const COMMAND_BYTES = 48;
 
+/** The first commands of a transaction, while they are on the disk. */
+export interface SpilledCommands {
+  readonly count: number;
+  /** Puts them back. Rejects with a Refusal if they get no memory. */
+  load(): Promise<void>;
+}
+
 export class Transaction {
-  readonly specs: CommandSpec[] = [];
-  readonly requests = new QueuedRequests();
+  /** The commands after those that are spilled. EXEC has all of them here. */
+  specs: CommandSpec[] = [];
+  requests = new QueuedRequests();
+  spilled: SpilledCommands | undefined = undefined;
   /** The duration of each command that EXEC has run, and the line of its error. */
   readonly micros: number[] = [];
   readonly errors: (string | undefined)[] = [];
@@ -46,6 +55,17 @@ export class Transaction {
   fail(): void {
     this.#isDirty = true;
     this.requests.clear();
+    this.spilled = undefined;
+    this.#bytes = 0;
+  }
+
+  /** Removes and returns the commands that are in memory. */
+  takeQueue(): QueuedRequests {
+    const { requests } = this;
+    this.specs = [];
+    this.requests = new QueuedRequests();
+    this.#bytes = 0;
+    return requests;
   }
 
   /** Called before each run of EXEC. An interrupted one runs again from its start. */

@@ -154,11 +154,25 @@ export class Dispatcher {
     }
     const spec = this.#specOf(client);
     if (spec === undefined) return undefined;
+    if (client.transaction?.spilled !== undefined && spec.name === "exec")
+      return this.#loadTransaction(client, spec);
     const route = this.#router?.route(client, spec);
     if (route === undefined) return this.#runHere(client, spec);
     return route.kind === "read"
       ? this.#runAtReplica(client, spec, route)
       : this.#follow(client, spec, route);
+  }
+
+  #loadTransaction(client: RunningClient, spec: CommandSpec): Promise<void> | undefined {
+    const { work, transaction } = client;
+    if (work.memoryRefusal === undefined) return work.afterMemory(transaction!.spilled!.load());
+    return this.#reject(client, spec, work.memoryRefusal.reply);
+  }
+
+  /** Answers a request whose arguments were skipped. */
+  refuseSkipped(client: RunningClient, error: string): void {
+    this.effect = "none";
+    this.#refuse(client, error);
   }
 
   #runAtReplica(
@@ -204,7 +218,8 @@ export class Dispatcher {
   /** Returns `held`, unless the request is another node's and is deferred instead. A watch would not outlast that. */
   #wait(client: RunningClient, held: Promise<void>): Promise<void> | undefined {
     const { routing, watchedKeys, isWatchBroken } = client;
-    if (routing?.defersWaits !== true || watchedKeys.size > 0 || isWatchBroken) return held;
+    if (routing?.defersWaits !== true || watchedKeys.size > 0 || isWatchBroken)
+      return awaitAdmission(client, held);
     this.#server.clients.forgetPaused(client);
     routing.isDeferring = true;
     client.transaction = undefined;
@@ -408,7 +423,7 @@ export class Dispatcher {
     if (route.kind !== "wait") client.heldSinceMs = 0;
     switch (route.kind) {
       case "wait":
-        return route.wait();
+        return awaitAdmission(client, route.wait());
       case "queue":
         return this.#queue(client, spec);
       case "void":
@@ -419,13 +434,23 @@ export class Dispatcher {
         const isPlain = this.#server.cluster!.topology.isPlain;
         // All nodes are paused. At the writer the command would be given up after some time, as a write in doubt.
         const paused = isPlain ? this.#pause(client, spec) : undefined;
-        if (paused !== undefined) return paused;
+        const held = paused ?? this.#awaitWindow(client, spec, route.setId);
+        if (held !== undefined) return awaitAdmission(client, held);
         if (client.tracker !== undefined) this.#server.tracking.stageForwardedRead(client, spec);
         const wait = isPlain ? this.#settleCounted(client, spec, route) : route.settle();
         if (wait === undefined) client.work.abandon();
         return wait;
       }
     }
+  }
+
+  #awaitWindow(
+    client: RunningClient,
+    spec: CommandSpec,
+    setId?: string,
+  ): Promise<void> | undefined {
+    const isLong = client.work.heldBytes > 0 && setId !== undefined && mayWrite(client, spec);
+    return isLong ? this.#router!.awaitWindow(client, setId) : undefined;
   }
 
   /**
@@ -501,6 +526,8 @@ export class Dispatcher {
   #queue(client: RunningClient, spec: CommandSpec): Promise<void> | undefined {
     const { transaction, request, work } = client;
     const { account } = this.#server;
+    if (work.memoryRefusal !== undefined)
+      return this.#reject(client, spec, work.memoryRefusal.reply);
     const missing = transaction!.missingBytes(request, account, work);
     if (missing > 0 && !account.couldFit(work, missing)) {
       const error = `OOM the transaction needs more memory than maxmemory leaves for it (${account.holderBytesMax} bytes for all clients), and none of it will run: divide it, or raise maxmemory`;
@@ -508,7 +535,7 @@ export class Dispatcher {
     }
     work.queuedBytes += missing;
     const wait = account.take(work, missing);
-    if (wait !== undefined) return wait;
+    if (wait !== undefined) return work.afterMemory(wait);
     transaction!.add(spec, request);
     const start = client.reply.length;
     client.reply.simple("QUEUED");
@@ -730,6 +757,11 @@ export class Dispatcher {
     this.#statistics.countError(line);
   }
 }
+
+const awaitAdmission = (client: RunningClient, wait: Promise<void>): Promise<void> => {
+  client.awaitsAdmission = true;
+  return wait;
+};
 
 const refusalText = ({ work }: RunningClient, error: string): string =>
   work.isInDoubt

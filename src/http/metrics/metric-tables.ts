@@ -166,6 +166,7 @@ export const DKV_GAUGES: readonly FieldMetric[] = table(`
   log_committed_frame              dkv_log_committed_frame
   memory_budget                    dkv_memory_budget_bytes
   memory_waiting_clients           dkv_memory_waiting_clients
+  spill_bytes                      dkv_spill_bytes
   feeds                            dkv_feeds
   replicaof_up                     dkv_replicaof_up
   replicaof_offset                 dkv_replicaof_offset
@@ -190,6 +191,8 @@ export const DKV_GAUGES: readonly FieldMetric[] = table(`
 
 export const DKV_COUNTERS: readonly FieldMetric[] = table(`
   memory_waits                     dkv_memory_waits_total
+  memory_waits_refused             dkv_memory_waits_refused_total
+  spill_written_bytes              dkv_spill_written_bytes_total
   memory_waited_ms                 dkv_memory_waited_seconds_total 0.001
   event_loop_stalls                dkv_event_loop_stalls_total
   gc_forced_young                  dkv_gc_forced_young_total

@@ -27,7 +27,8 @@ import {
   UNWATCHED,
 } from "../../routing/forward-unit.ts";
 import { isTicket } from "../../routing/wait-messages.ts";
-import type { Session, SessionHost } from "../session.ts";
+import type { SessionHost } from "../session/session-state.ts";
+import type { Session } from "../session/session.ts";
 import { PeerSession } from "./peer-session.ts";
 import { PeerWaits } from "./peer-waits.ts";
 
@@ -272,7 +273,7 @@ export class PeerLink {
       do peer = this.#idle.pop() ?? this.#open();
       while (peer.isEnded);
       peer.key = key;
-      peer.session.briefScore = this.#briefScores[key & SCORE_MASK]!;
+      peer.session.runner.briefScore = this.#briefScores[key & SCORE_MASK]!;
       this.#busy.set(key, peer);
     }
     this.#lastTaken = peer;
@@ -313,7 +314,7 @@ export class PeerLink {
     if (peer.isEnded) this.#sessions.delete(peer);
     if (peer.isWatching || peer.isReserved || this.#isClosed) return;
     if (this.#busy.get(peer.key) === peer) this.#busy.delete(peer.key);
-    this.#briefScores[peer.key & SCORE_MASK] = peer.session.briefScore;
+    this.#briefScores[peer.key & SCORE_MASK] = peer.session.runner.briefScore;
     const isFree = peer.session.watchedKeys.size === 0;
     if (!isFree || peer.isEnded || this.#idle.length >= IDLE_MAX) {
       peer.close();

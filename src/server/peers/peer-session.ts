@@ -29,8 +29,9 @@ import {
   UNKNOWN,
   type UnitPieces,
 } from "../../routing/forward-unit.ts";
-import { Session, type SessionHost } from "../session.ts";
-import { SIP_BYTES } from "../session-memory.ts";
+import type { SessionHost } from "../session/session-state.ts";
+import { Session } from "../session/session.ts";
+import { SCARCE_READ_BYTES } from "../session/session-memory.ts";
 import { type PeerReplies, PeerSocket, type ReplyLink } from "./peer-socket.ts";
 
 /** Settled units are removed from the queue in groups of this size, unless it has run empty before. */
@@ -197,7 +198,7 @@ export class PeerSession implements PeerReplies {
     this.#routing.defersWaits = isCrowded && this.#mayDefer;
     const isKept = this.session.onData(chunk.subarray(start, end));
     // A session in the queue has yet to run the units, and resets this itself.
-    if (!this.session.isTurnDue) this.#routing.defersWaits = false;
+    if (this.session.state !== "turn") this.#routing.defersWaits = false;
     input.release(isKept ? end : start);
   }
 
@@ -224,15 +225,21 @@ export class PeerSession implements PeerReplies {
 
   #askForMore(): void {
     const cut = this.#cut;
-    const { isParked, inflow, parser, memory } = this.session;
-    if (cut === undefined || memory.dueBytes > 0 || this.isEnded || isParked || inflow.isClosed)
+    const { awaitsInput, parser, memory } = this.session;
+    if (
+      cut === undefined ||
+      memory.dueBytes > 0 ||
+      this.isEnded ||
+      !awaitsInput ||
+      memory.isSpilling
+    )
       return;
     const aheadBytes = Math.min(
       AHEAD_BYTES,
-      Math.max(0, memory.readBytesMax - parser.lackingBytes) + SIP_BYTES,
+      Math.max(0, memory.readBytesMax - parser.lackingBytes) + SCARCE_READ_BYTES,
     );
     memory.dueBytes = Math.min(cut.missingBytes, parser.lackingBytes + aheadBytes);
-    this.session.countMemory();
+    memory.count();
     cut.want(memory.dueBytes, (piece) => {
       const copy = Buffer.from(piece);
       this.#hasMoved = true;
@@ -303,7 +310,7 @@ export class PeerSession implements PeerReplies {
   close(): void {
     if (this.isEnded) return;
     this.isEnded = true;
-    this.session.close();
+    this.session.closer.close();
     this.session.context.server.watchedKeys.removeAll(this.session);
     while (!this.isIdle) this.#shift().settle(UNKNOWN);
     this.#onIdle(this);

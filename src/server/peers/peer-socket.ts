@@ -10,7 +10,7 @@ import type { StreamSocket } from "../../base/net/stream-socket.ts";
 import { ReplyScanner } from "../../resp/reply-splitter.ts";
 import type { ReplyWriter } from "../../resp/reply-writer.ts";
 import type { UnitPieces } from "../../routing/forward-unit.ts";
-import type { Session } from "../session.ts";
+import type { Session } from "../session/session.ts";
 
 /** Errors decide the outcome of their unit, so they always pass whole. */
 const isErrorMarker = (byte: number): boolean => byte === MINUS || byte === BLOB_ERROR;
@@ -68,6 +68,11 @@ export class PeerSocket implements StreamSocket {
 
   get hasOffered(): boolean {
     return this.#long !== undefined;
+  }
+
+  /** The length of a later reply is found in the session's buffer. */
+  get spillableBytes(): number {
+    return this.#long?.leftBytes ?? 0;
   }
 
   /** Whether the other node has yet to find memory for the offered reply. */

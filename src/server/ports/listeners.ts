@@ -17,7 +17,7 @@ import type { Config } from "../../config/config.ts";
 import type { Users } from "../../execution/access/users.ts";
 import type { ClientRegistry } from "../../execution/clients/client-registry.ts";
 import type { Statistics } from "../../execution/statistics/statistics.ts";
-import type { Session } from "../session.ts";
+import type { Session } from "../session/session.ts";
 import type { ConnectionAdmission } from "./admission.ts";
 import { LOOPBACK, listenOnAll, listenOnSocket, type TcpPlace, tuneSocket } from "./network.ts";
 import { TlsListener } from "./tls-listener.ts";
@@ -85,8 +85,8 @@ export class Listeners {
         if (session !== undefined && !onData(session, chunk)) freeBuffer(chunk);
       },
       drain: (socket) => socket.data?.onDrain(),
-      end: (socket) => socket.data?.onEnd(),
-      close: (socket) => socket.data?.onClose(),
+      end: (socket) => socket.data?.closer.onEnd(),
+      close: (socket) => socket.data?.closer.onClose(),
       error: () => undefined,
     };
   }
@@ -173,8 +173,8 @@ export class Listeners {
       onData: (chunk) => onData(session, chunk),
       readBytesMax: () => session.memory.readBytesMax,
       onDrain: () => session.onDrain(),
-      onEnd: () => session.onEnd(),
-      onClose: () => session.onClose(),
+      onEnd: () => session.closer.onEnd(),
+      onClose: () => session.closer.onClose(),
     };
   }
 }

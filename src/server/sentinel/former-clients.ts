@@ -10,7 +10,7 @@
  * - its client has not chosen this node, by READONLY or the Unix socket.
  */
 import type { Clock } from "../../base/clock.ts";
-import type { Session } from "../session.ts";
+import type { Session } from "../session/session.ts";
 
 /** A command that crosses the end of its connection fails. So a client that sends one every second or two stays. */
 const IDLE_MS = 5000;
@@ -22,10 +22,10 @@ interface Silence {
 
 function mayClose(session: Session): boolean {
   const { parser, routing } = session;
-  const hasCommand = session.isHeldBack || parser.hasUnread || parser.bufferedBytes > 0;
+  const hasCommand = session.isHeldBack || parser.bufferedBytes > 0;
   // After CLIENT REPLY OFF a forwarded command has no place in the outbox.
   const isForwarding = routing !== undefined && routing.lanes.size > 0;
-  const isBusy = hasCommand || isForwarding || !session.inflow.isEmpty || !session.outbox.isEmpty;
+  const isBusy = hasCommand || isForwarding || session.reader.hasInput || !session.outbox.isEmpty;
   const isWatching = session.watchedKeys.size > 0 || routing?.watch !== undefined;
   const isInTransaction = session.transaction !== undefined || isWatching || session.isWatchBroken;
   const isListening = session.isSubscribed || session.isMonitor || session.tracker !== undefined;

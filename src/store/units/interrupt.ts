@@ -100,6 +100,10 @@ export class UnitWork implements MemoryHolder {
   isAway: MemoryHolder["isAway"] = undefined;
   /** The part of heldBytes that an open transaction takes. */
   queuedBytes = 0;
+  /** The memory that the commands of an open transaction had before they were spilled. */
+  spilledBytes = 0;
+  /** Set if a wait of the unit for memory has ended without it. */
+  memoryRefusal: Refusal | undefined = undefined;
   /** Offset of the command's reply in the reply buffer of the session. */
   replyStart = 0;
   /** The part of heldBytes that the current run has taken for a long reply. */
@@ -184,6 +188,19 @@ export class UnitWork implements MemoryHolder {
     const isGivenUp = this.pending !== pending;
     (isGivenUp ? this.#unwanted : this.results).push(prepared);
     if (!isGivenUp) this.pending = undefined;
+  }
+
+  /** Returns a promise that resolves when a wait for the account has ended, with memory or with memoryRefusal. */
+  afterMemory(wait: Promise<void>): Promise<void> {
+    return wait.catch((error: unknown) => {
+      if (!(error instanceof Refusal)) throw error;
+      this.memoryRefusal = error;
+    });
+  }
+
+  /** Returns what a unit throws that finds no memory. `wait` is called after the unit has been taken back. */
+  postponeForMemory(wait: () => Promise<void> | undefined): Postponed | Refusal {
+    return this.memoryRefusal ?? new Postponed(this.afterMemory(Promise.resolve().then(wait)));
   }
 
   /** Calls `step` when the unit has ended, or will not run again. */
@@ -297,6 +314,7 @@ export class UnitWork implements MemoryHolder {
     }
     this.next = 0;
     this.isInDoubt = false;
+    this.memoryRefusal = undefined;
     this.#lookupsSeen = 0;
     this.#endedDraws = this.#draws;
     if (this.coldWaits > 0) this.#forgetWaits();

@@ -1,7 +1,7 @@
 /** Takes memory for one unit from the account. The owner of the unit's work gives it back. */
 import type { MemoryAccount } from "../../base/memory/memory-account.ts";
 import { OUT_OF_MEMORY } from "../../base/reply-errors.ts";
-import { Postponed, type UnitWork } from "./interrupt.ts";
+import type { UnitWork } from "./interrupt.ts";
 
 /** What admitLarge() needs of the store. */
 export interface LargeHost {
@@ -30,7 +30,7 @@ export async function holdLarge(
   await account.take(work, bytes);
 }
 
-/** Takes memory for the current run of a unit. If there is none, the unit runs again once it has a seat. */
+/** Takes memory for the current run of a unit. If there is none, the unit runs again once it may overdraw. */
 export function takeLarge(account: MemoryAccount, work: UnitWork, bytes: number): void {
   if (!account.couldFit(work, bytes)) throw OUT_OF_MEMORY;
   if (account.tryTake(work, bytes)) return;
@@ -39,8 +39,7 @@ export function takeLarge(account: MemoryAccount, work: UnitWork, bytes: number)
     work.atEnd(() => {
       if (!account.cancel(work)) account.give(work, Math.min(1, work.heldBytes));
     });
-    return account.takeSeat(work, leastBytes);
+    return account.takeOverdraft(work, leastBytes);
   };
-  // The unit is taken back first.
-  throw new Postponed(Promise.resolve().then(wait));
+  throw work.postponeForMemory(wait);
 }

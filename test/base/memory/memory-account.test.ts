@@ -24,7 +24,7 @@ async function runRequests(seed: number, mayForward: boolean) {
     const [account, holder] = [accounts[node]!, holderOf(kind)];
     for (let steps = 1 + random.below(3); steps > 0; steps--) {
       const bytes = 1 + random.below(random.pick([10, 130]));
-      await (random.chance(0.05) ? account.takeSeat(holder, bytes) : account.take(holder, bytes));
+      await (random.chance(0.05) ? account.takeOverdraft(holder, bytes) : account.take(holder, bytes));
       peakBytes = Math.max(peakBytes, account.heldBytes);
       await sleep();
       if (random.chance(0.2)) account.give(holder, random.below(holder.heldBytes));
@@ -48,7 +48,7 @@ async function runRequests(seed: number, mayForward: boolean) {
     for (let i = 0; i < 6; i++) await undefined;
   }
   const left = accounts.flatMap((account) => [account.heldBytes, account.waitingCount]);
-  return { seed, open: open.size, left, isWithin: peakBytes <= 100 + (mayForward ? 3 : 1) * 400 };
+  return { seed, open: open.size, left, isWithin: peakBytes <= 100 + (mayForward ? 4 : 1) * 400 };
 }
 
 test.each([false, true])(
@@ -64,7 +64,7 @@ test.each([false, true])(
   },
 );
 
-test("MemoryAccount gives the seat to the oldest request, not to the one that began to wait first", () => {
+test("MemoryAccount gives the overdraft to the oldest request, not to the one that began to wait first", () => {
   const account = new MemoryAccount(LIMIT);
   const [older, newer] = [holderOf(), holderOf()];
   void account.take(older, 10);
@@ -74,7 +74,7 @@ test("MemoryAccount gives the seat to the oldest request, not to the one that be
   expect([older.heldBytes, newer.heldBytes]).toEqual([210, 0]);
 });
 
-test("MemoryAccount seats a second kind only while the first is away", () => {
+test("MemoryAccount lets a second kind overdraw only while the first is away", () => {
   const account = new MemoryAccount(LIMIT);
   const client = holderOf();
   expect([client, holderOf("peer")].map((holder) => account.tryTake(holder, 200))).toEqual([
@@ -88,17 +88,18 @@ test("MemoryAccount seats a second kind only while the first is away", () => {
   ]);
 });
 
-test("MemoryAccount has a seated holder wait until caches have made room, and times the wait", () => {
+test("MemoryAccount has an overdraft wait until caches have made room, and times the wait", () => {
   const [account, holder, clock] = [new MemoryAccount(LIMIT), holderOf(), new SimulatedClock(0)];
   account.clock = clock;
   account.setHeadroom(150, false);
   void account.take(holder, 200);
-  for (let ms = 0; ms < 500; ms += 10) clock.advance(10);
+  clock.advance(500);
+  account.review();
   expect([holder.heldBytes, account.lackedBytes]).toEqual([0, 200]);
   account.setHeadroom(200, false);
   expect([holder.heldBytes, account.waits]).toEqual([
     200,
-    { count: 1, totalMs: 500, longestMs: 500 },
+    { count: 1, totalMs: 500, longestMs: 500, refusedCount: 0 },
   ]);
 });
 
@@ -109,85 +110,26 @@ test("MemoryAccount refuses bytes that are not finite, and keeps its sum", () =>
   expect(account.heldBytes).toBe(0);
 });
 
-test("MemoryAccount leaves the seat to a slow holder that has asked for one", () => {
-  const [account, clock, holders] = [
-    new MemoryAccount(LIMIT),
-    new SimulatedClock(0),
-    [holderOf(), holderOf()],
-  ];
-  account.clock = clock;
-  for (const holder of holders) void account.takeSeat(holder, 200);
-  for (let ms = 0; ms < 5000; ms += 10) clock.advance(10);
-  expect(holders.map(({ heldBytes }) => heldBytes)).toEqual([1, 0]);
-});
-
-test("MemoryAccount lends the unused room of a seat after a second, since one program may have both requests", () => {
-  const [account, clock, holders] = [
-    new MemoryAccount(LIMIT),
-    new SimulatedClock(0),
-    [holderOf(), holderOf(), holderOf()],
-  ];
-  account.clock = clock;
-  for (const holder of holders) void account.take(holder, 150);
-  for (let ms = 0; ms < 900; ms += 10) clock.advance(10);
-  expect(account.heldBytes).toBe(150);
-  for (let ms = 0; ms < 5000; ms += 10) clock.advance(10);
-  expect(holders.map(({ heldBytes }) => heldBytes)).toEqual([150, 150, 0]);
-});
-
-test("MemoryAccount lends a crowd only memory that is spare", () => {
-  const [account, clock] = [new MemoryAccount(LIMIT), new SimulatedClock(0)];
-  account.clock = clock;
-  account.spareBytes = 0;
-  for (let count = 0; count < 10; count++) void account.take(holderOf(), 150);
-  for (let ms = 0; ms < 2000; ms += 10) clock.advance(10);
-  expect(account.heldBytes).toBe(150);
-  account.spareBytes = 300;
-  clock.advance(10);
-  expect(account.heldBytes).toBe(300);
-});
-
-test("MemoryAccount lends a crowd that comes one by one only memory that is spare", () => {
-  const [account, clock] = [new MemoryAccount(LIMIT), new SimulatedClock(0)];
-  account.clock = clock;
-  account.spareBytes = 0;
-  for (let count = 0; count < 2; count++) void account.take(holderOf(), account.poolBytes + 1);
-  for (let ms = 0; ms < 2000; ms += 10) clock.advance(10);
-  for (let count = 0; count < 10; count++) void account.take(holderOf(), 5);
-  expect(account.waitingCount).toBe(7);
+test("MemoryAccount ends an overdraft that fits the pool, unless its holder has asked for it", () => {
+  const [account, holders] = [new MemoryAccount(LIMIT), [holderOf(), holderOf(), holderOf()]];
+  void account.take(holders[0], 200);
+  account.give(holders[0], 190);
+  for (const holder of holders.slice(1)) void account.takeOverdraft(holder, 200);
+  for (let count = 0; count < 3; count++) account.review();
+  expect(holders.map(({ heldBytes }) => heldBytes)).toEqual([10, 1, 0]);
 });
 
 test.each([
-  ["one request waits, as in a program with many transactions", 1, false, true],
-  ["a crowd waits", 5, false, false],
-  ["the seat waits for another node", 1, true, false],
-])("MemoryAccount with many holders and no spare memory: %s", (_, waitingCount, isAway, lends) => {
+  [false, 150],
+  [true, 300],
+])("MemoryAccount lets one client pass an overdue one, if that is away: %p", (isAway, heldBytes) => {
   const [account, clock] = [new MemoryAccount(LIMIT), new SimulatedClock(0)];
   account.clock = clock;
-  account.spareBytes = 0;
-  void account.take({ ...holderOf(), isAway: () => isAway }, account.poolBytes + 1);
-  for (let count = 0; count < 4; count++) void account.take(holderOf(), account.poolBytes / 4);
-  const holders = Array.from({ length: waitingCount }, () => holderOf());
-  for (const holder of holders) void account.take(holder, 5);
-  for (let ms = 0; ms < 1500; ms += 10) clock.advance(10);
-  expect(account.waitingCount).toBe(waitingCount);
-  for (let ms = 0; ms < 1000; ms += 10) clock.advance(10);
-  expect(account.waitingCount).toBe(lends ? 0 : waitingCount);
-  for (const holder of holders) account.cancel(holder);
-  expect(account.tryTake(holderOf(), 5)).toBe(lends);
-});
-
-test("MemoryAccount counts holders as a crowd again after many have waited", () => {
-  const [account, clock] = [new MemoryAccount(LIMIT), new SimulatedClock(0)];
-  account.clock = clock;
-  account.spareBytes = 0;
-  for (let count = 0; count < 6; count++) void account.take(holderOf(), account.poolBytes / 4);
-  for (let ms = 0; ms < 2500; ms += 10) clock.advance(10);
-  expect(account.waitingCount).toBe(0);
-  const crowd = Array.from({ length: 5 }, () => holderOf());
-  for (const holder of crowd) void account.take(holder, account.holderBytesMax);
-  expect(account.tryTake(holderOf(), 5)).toBe(false);
-  clock.advance(10);
-  for (const holder of crowd) account.cancel(holder);
-  expect(account.tryTake(holderOf(), 5)).toBe(false);
+  for (let count = 0; count < 3; count++) void account.take({ ...holderOf(), isAway: () => isAway }, 150);
+  const held = [1000, 5000, 5000].map((ms) => {
+    clock.advance(ms);
+    account.review();
+    return account.heldBytes;
+  });
+  expect(held).toEqual([150, heldBytes, heldBytes]);
 });

@@ -1,7 +1,7 @@
 /** INFO, ROLE, CLUSTER, WAIT and WAITAOF of a node of a cluster, whose replication does what a test says. */
 
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "bun:test";
-import type { Session } from "../../../src/server/session.ts";
+import type { Session } from "../../../src/server/session/session.ts";
 import { decodeReply, encodeRequest, RawConnection } from "../../support/raw-connection.ts";
 import { type ClusterMember, StaticCluster } from "../../support/static-cluster.ts";
 

@@ -4,7 +4,7 @@ import type { CommandContext } from "../../../src/execution/handler.ts";
 import { FakeClients } from "../../support/fake-clients.ts";
 
 test("clientLine shows no client as idle for longer than it has been connected", () => {
-  const clients = new FakeClients(0);
+  const clients = new FakeClients();
   const { clock } = clients;
   // No command runs in this time, so the store's clock stands still.
   clock.advance(300_000);

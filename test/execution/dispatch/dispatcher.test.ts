@@ -16,7 +16,7 @@ import { Statistics } from "../../../src/execution/statistics/statistics.ts";
 import { COMMANDS, lookup } from "../../../src/execution/table/command-table.ts";
 import { ReplyWriter } from "../../../src/resp/reply-writer.ts";
 import type { Request } from "../../../src/resp/request.ts";
-import type { Session } from "../../../src/server/session.ts";
+import type { Session } from "../../../src/server/session/session.ts";
 import type { SlotBrake } from "../../../src/store/slots/slot-data.ts";
 import { Boundary } from "../../../src/store/units/boundary.ts";
 import { UnitWork } from "../../../src/store/units/interrupt.ts";

@@ -6,6 +6,7 @@
  *                                                     └─► PeerForwarding ══ forward-transport.ts ══ other nodes
  */
 
+import { memorySpill } from "../../support/memory-spill.ts";
 import { SetBackup } from "../../../src/app/node/set-backup.ts";
 import { NodeUsers } from "../../../src/app/node/stored-users.ts";
 import type { Archiver } from "../../../src/backup/archiver/archiver.ts";
@@ -177,6 +178,7 @@ export class ClusterServer {
       },
     });
     this.#server = new Server({
+      spill: memorySpill(),
       ...{ clock, logger, host: simHost(bootId), processMemory: SIM_MEMORY, runId: RUN_ID },
       ...{ account: this.#account, store: this.store, cluster: this.#serverNode() },
       config: Config.load({

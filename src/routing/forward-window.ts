@@ -1,0 +1,67 @@
+/**
+ * Bounds the memory of the long writes that one replica set has not answered. Such a write cannot be spilled, since it may have to
+ * be sent again, and its owner may be paused. Further ones wait here in order, before they have begun, and can be spilled.
+ */
+import type { MemoryAccount } from "../base/memory/memory-account.ts";
+import type { RoutedClient } from "./client-routing.ts";
+
+/** Of the account's pool. A single write may be longer. */
+const WINDOW_SHARE = 0.5;
+
+interface SetWindow {
+  bytes: number;
+  readonly queue: Set<Place>;
+}
+
+interface Place extends PromiseWithResolvers<void> {
+  readonly window: SetWindow;
+  readonly bytes: number;
+}
+
+export class ForwardWindows {
+  readonly #account: Pick<MemoryAccount, "poolBytes">;
+  readonly #windows = new Map<string, SetWindow>();
+  /** A client has one long write at a time. */
+  readonly #places = new Map<RoutedClient, Place>();
+
+  constructor(account: Pick<MemoryAccount, "poolBytes">) {
+    this.#account = account;
+  }
+
+  /** Returns a promise if the client's current command has to wait before it is forwarded. */
+  enter(client: RoutedClient, setId: string): Promise<void> | undefined {
+    if (this.#places.has(client)) return undefined;
+    // Earlier commands may be deferred until the client reads.
+    const [earlier] = client.routing?.lanes.values() ?? [];
+    if (earlier !== undefined) return earlier.ended();
+    const window = this.#windows.get(setId) ?? { bytes: 0, queue: new Set() };
+    const place = { ...Promise.withResolvers<void>(), window, bytes: client.work.heldBytes };
+    this.#windows.set(setId, window);
+    this.#places.set(client, place);
+    window.queue.add(place);
+    this.#admit(window);
+    client.work.atEnd(() => {
+      this.#places.delete(client);
+      const lanes = [...(client.routing?.lanes.values() ?? [])];
+      void Promise.all(lanes.map((lane) => lane.ended())).then(() => this.#leave(place));
+    });
+    return window.queue.has(place) ? place.promise : undefined;
+  }
+
+  #leave(place: Place): void {
+    const { window } = place;
+    if (!window.queue.delete(place)) window.bytes -= place.bytes;
+    place.resolve();
+    this.#admit(window);
+  }
+
+  #admit(window: SetWindow): void {
+    const bytesMax = this.#account.poolBytes * WINDOW_SHARE;
+    for (const place of window.queue) {
+      if (window.bytes > 0 && window.bytes + place.bytes > bytesMax) return;
+      window.queue.delete(place);
+      window.bytes += place.bytes;
+      place.resolve();
+    }
+  }
+}

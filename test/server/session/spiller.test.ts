@@ -1,0 +1,93 @@
+/** When sessions are spilled, on a clock that the test moves. */
+import { expect, spyOn, test } from "bun:test";
+import { DiskError } from "../../../src/base/errors.ts";
+import { FakeClients } from "../../support/fake-clients.ts";
+import { memorySpill } from "../../support/memory-spill.ts";
+
+const MIB = 1 << 20;
+
+function setUp() {
+  const spill = memorySpill();
+  const clients = new FakeClients(spill);
+  return {
+    spill,
+    clients,
+    /** Returns a session that has the first byte of a value. */
+    begin(bytes) {
+      const client = clients.open();
+      client.read(MIB);
+      client.session.onData(Buffer.from(`*2\r\n$4\r\nECHO\r\n$${bytes}\r\nv`));
+      return client.session;
+    },
+    async pass(ms) {
+      for (let left = ms; left > 0; left -= 50) {
+        clients.clock.advance(50);
+        await clients.turns(10);
+      }
+    },
+  };
+}
+
+test("an upload keeps its memory while no other client waits", async () => {
+  const { begin, pass, spill } = setUp();
+  const session = begin(16 * MIB);
+  await pass(1000);
+  expect([session.state, session.work.heldBytes, spill.writtenBytes]).toEqual([
+    "input",
+    16 * MIB,
+    0,
+  ]);
+});
+
+test("only the first of a crowd of slow uploads gets time, and each runs once it is whole", async () => {
+  const { begin, pass, clients } = setUp();
+  const sessions = Array.from({ length: 100 }, () => begin(9 * MIB));
+  await pass(100);
+  expect(clients.account.waitingCount).toBe(99);
+  await pass(200);
+  expect(clients.account.waitingCount).toBe(0);
+  const [first] = sessions;
+  first.onData(Buffer.alloc(9 * MIB));
+  await pass(50);
+  expect([first.state, first.work.heldBytes, first.keptBytes]).toEqual(["upload", 0, 0]);
+  first.onData(Buffer.from("\n"));
+  await pass(100);
+  expect(first.state).toBe("memory");
+  await pass(300);
+  expect([first.state, first.outbox.sentBytes]).toEqual(["input", 5]);
+});
+
+test("short unread replies of a crowd are spilled at once, and leave before the connection ends", async () => {
+  const { clients, spill } = setUp();
+  const readers = Array.from({ length: 600 }, () => clients.open());
+  for (const reader of readers) reader.send(["REPLY", "20000"]);
+  await clients.turns(1);
+  expect(clients.account.looseBytes).toBeLessThan(clients.account.poolBytes + MIB);
+  for (const { session } of readers) session.closer.onEnd();
+  for (const reader of readers) reader.read(MIB);
+  expect(readers.every((each) => each.isClosed && each.session.outbox.sentBytes === 20_000)).toBe(
+    true,
+  );
+  expect(spill.usedBytes).toBe(0);
+});
+
+test("a long spilled reply leaves in steps", async () => {
+  const { clients } = setUp();
+  const reader = clients.open();
+  reader.send(["REPLY", `${9 * MIB}`]);
+  reader.read(9 * MIB);
+  expect(reader.session.outbox.sentBytes).toBeLessThan(MIB);
+  await clients.turns(50);
+  expect(reader.session.outbox.sentBytes).toBe(9 * MIB);
+});
+
+test("a client is disconnected if the disk loses its bytes", () => {
+  const { clients, spill } = setUp();
+  const reader = clients.open();
+  reader.send(["REPLY", `${9 * MIB}`]);
+  spyOn(spill, "read").mockImplementation(() => {
+    throw new DiskError("cannot read", { path: "/spill" });
+  });
+  reader.read(MIB);
+  expect([reader.isClosed, reader.session.outbox.sentBytes, spill.usedBytes]).toEqual([true, 0, 0]);
+});

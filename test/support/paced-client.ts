@@ -1,0 +1,84 @@
+/** A client whose link the test controls: how much of its requests has been sent, and whether it reads. */
+import type { Socket, TLSOptions } from "bun";
+import { ReplyScanner } from "../../src/resp/reply-splitter.ts";
+import { encodeCommand, type Words } from "../../src/resp/request-encoder.ts";
+import { setSocketBuffers } from "../../bench/memory/load-client.ts";
+
+/** Returns a short reply as it is, without its last line end, and a digest of a long one. */
+const shown = (reply: Buffer): string =>
+  reply.length < 300 ? reply.toString("latin1").trimEnd() : `${reply.length}#${Bun.hash(reply)}`;
+
+/** Returns what PacedClient shows of a reply with this value. */
+export const shownBulk = (value: Buffer): string =>
+  shown(Buffer.concat([Buffer.from(`$${value.length}\r\n`), value, Buffer.from("\r\n")]));
+
+export class PacedClient {
+  #socket!: Socket;
+  readonly #scanner = new ReplyScanner();
+  readonly #parts: Buffer[] = [];
+  readonly #due: ((reply: string) => void)[] = [];
+  #unsent = Buffer.alloc(0);
+  #sendBytes = Infinity;
+  #readBytes = Infinity;
+  isClosed = false;
+
+  static async open(port: number, tls?: TLSOptions): Promise<PacedClient> {
+    const client = new PacedClient();
+    client.#socket = await Bun.connect({
+      ...{ hostname: "127.0.0.1", port, tls },
+      socket: {
+        data: (_, chunk) => client.#onData(chunk),
+        drain: () => client.#write(),
+        close: () => {
+          client.isClosed = true;
+          for (const resolve of client.#due.splice(0)) resolve("closed");
+        },
+      },
+    });
+    setSocketBuffers(client.#socket, true);
+    await client.ask(["PING"]);
+    return client;
+  }
+
+  /** From now on the client sends so many bytes, and reads about so many. */
+  allow(sendBytes = Infinity, readBytes = Infinity): this {
+    [this.#sendBytes, this.#readBytes] = [sendBytes, readBytes];
+    if (readBytes > 0) this.#socket.resume();
+    else this.#socket.pause();
+    this.#write();
+    return this;
+  }
+
+  ask(...commands: Words[]): Promise<string[]> {
+    this.#unsent = Buffer.concat([this.#unsent, ...commands.map(encodeCommand)]);
+    this.#write();
+    const reply = () => new Promise<string>((resolve) => this.#due.push(resolve));
+    return Promise.all(commands.map(() => (this.isClosed ? "closed" : reply())));
+  }
+
+  vanish(): void {
+    this.#socket.terminate();
+  }
+
+  /** Sends a FIN, as a client does that gives up before any reply has come. */
+  leave(): void {
+    this.#socket.end();
+  }
+
+  #write(): void {
+    const count = Math.min(this.#unsent.length, this.#sendBytes);
+    const written = count === 0 ? 0 : Math.max(0, this.#socket.write(this.#unsent, 0, count));
+    this.#unsent = this.#unsent.subarray(written);
+    this.#sendBytes -= written;
+  }
+
+  #onData(chunk: Buffer): void {
+    this.#readBytes -= chunk.length;
+    if (this.#readBytes <= 0) this.#socket.pause();
+    for (let at = 0, end = 0; at < chunk.length && end >= 0; at = end) {
+      end = this.#scanner.scan(chunk, at, chunk.length);
+      this.#parts.push(chunk.subarray(at, end < 0 ? chunk.length : end));
+      if (end >= 0) this.#due.shift()!(shown(Buffer.concat(this.#parts.splice(0))));
+    }
+  }
+}
