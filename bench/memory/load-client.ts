@@ -36,6 +36,7 @@ export class LoadClient {
   readonly #scanner = new ReplyScanner();
   /** The next one is last. */
   #unsent: Buffer[] = [];
+  #allowedBytes = Infinity;
   #dueCount = 0;
   #start = "";
   #answer: PromiseWithResolvers<string> | undefined = undefined;
@@ -76,13 +77,24 @@ export class LoadClient {
     throw new Violation(`expected ${JSON.stringify(expected)}, got ${JSON.stringify(start)}`);
   }
 
+  /** Sends only so many bytes of the next pipeline at once, and the rest after `delayMs`. */
+  stallAfter(bytes: number, delayMs: number): this {
+    this.#allowedBytes = bytes;
+    setTimeout(() => {
+      this.#allowedBytes = Infinity;
+      this.#write();
+    }, delayMs);
+    return this;
+  }
+
   close(): void {
     this.#socket.terminate();
   }
 
   #write(): void {
     for (let part = this.#unsent.pop(); part !== undefined; part = this.#unsent.pop()) {
-      const written = this.#socket.write(part);
+      const written = this.#socket.write(part.subarray(0, this.#allowedBytes));
+      this.#allowedBytes -= written;
       if (written === part.length) continue;
       if (written < 0) this.#answer!.reject(new Violation("a client was disconnected"));
       else this.#unsent.push(part.subarray(written));

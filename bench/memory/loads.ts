@@ -194,6 +194,54 @@ const collections: Load = async (setting) => {
   });
 };
 
+const STALL_MS = 3000;
+
+function stalledUploads(count: number, bytes: number): Load {
+  const set = () => ["SET", `stalled:${bytes}`, value(bytes), "NX"];
+  return (setting) =>
+    together(setting, count, (client) => client.stallAfter(bytes / 2, STALL_MS).ask([set()]));
+}
+
+function paused(count: number, commands: () => LoadCommand[]): Load {
+  return (setting) => {
+    let pause: Promise<unknown> | undefined;
+    return together(setting, count, async (client) => {
+      pause ??= client.ask([["CLIENT", "PAUSE", `${STALL_MS}`, "WRITE"]]);
+      await pause;
+      await client.ask(commands());
+    });
+  };
+}
+
+const blocked: Load = (setting) =>
+  together(setting, 6, (client) => {
+    const pairs = times(24, (at) => [`input:${at}`, value(0.5 * MB)]);
+    return client.ask(
+      [
+        ["MSETNX", ...pairs.flat()],
+        ["BLPOP", "result", `${STALL_MS / 1000}`],
+      ],
+      "*-1",
+    );
+  });
+
+/** Clients that begin an upload or a download, and never finish it. */
+const vanishing: Load = async (setting) => {
+  await alone(setting, (client) => client.ask([["SET", "film", value(8 * MB)]]));
+  await together(setting, 30, (client, index) => {
+    const words = index % 2 === 0 ? ["GET", "film"] : ["SET", "film", value(8 * MB)];
+    const reply = client.stallAfter(MB, 2 * STALL_MS).ask([words], "", 2 * STALL_MS);
+    return Promise.race([reply, Bun.sleep(STALL_MS)]);
+  });
+};
+
+/** A crowd of ten has 9,000 connections. */
+const connections: Load = async (setting) => {
+  await paused(900, () => times(64, () => ["INCR", "hits"]))(setting);
+  await stalledUploads(900, 30_000)(setting);
+  await readers(900, 10_000, 4)(setting);
+};
+
 export const LOADS = {
   "get-8mb": readers(50, 8 * MB, 2),
   "get-900kb": readers(200, 900_000, 2),
@@ -207,6 +255,11 @@ export const LOADS = {
   wide,
   small,
   collections,
+  "slow-uploads": stalledUploads(60, 900_000),
+  paused: paused(400, () => [["SET", "paused", value(200_000), "NX"]]),
+  blocked,
+  vanishing,
+  connections,
 } satisfies Record<string, Load>;
 
 const CACHED_PREFIX = "cached:";

@@ -79,7 +79,8 @@ async function startProbes(port: number): Promise<() => Promise<ProbeReport>> {
 function plannedLoads({ only, mixes, seed }: MemoryFlags): LoadName[][] {
   const random = new Random(seed);
   const mix = (): LoadName[] => {
-    const left = [...NAMES];
+    // With another load they would exceed maxclients.
+    const left = NAMES.filter((name) => name !== "connections");
     return Array.from(
       { length: LOADS_PER_MIX },
       () => left.splice(random.below(left.length), 1)[0]!,

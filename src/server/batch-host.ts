@@ -19,11 +19,11 @@ import type { Broker } from "../execution/pubsub/broker.ts";
 import { Request } from "../resp/request.ts";
 import type { ParserLimits } from "../resp/request-parser.ts";
 import { KeyBatch } from "../store/records/key-batch.ts";
-import type { SessionHost } from "./session/session-state.ts";
 import type { Session } from "./session/session.ts";
 import { VALUE_TOO_LONG } from "./session/session-closer.ts";
 import { tooBigRequest } from "./session/session-memory.ts";
 import { BATCH_REQUESTS } from "./session/session-runner.ts";
+import type { SessionHost } from "./session/session-state.ts";
 import type { Spiller } from "./session/spiller.ts";
 
 /** Number of sessions whose replies are sent together. */

@@ -13,8 +13,8 @@
 import type { StreamSocket } from "../base/net/stream-socket.ts";
 import type { User } from "../execution/access/user.ts";
 import { ClientRouting } from "../routing/client-routing.ts";
-import type { SessionHost } from "./session/session-state.ts";
 import { Session } from "./session/session.ts";
+import type { SessionHost } from "./session/session-state.ts";
 
 /** Most bytes of replies that wait to be read. */
 const WINDOW_BYTES = 256 * 1024;

@@ -8,7 +8,7 @@ import { ManagedDkv } from "../support/managed-dkv.ts";
 import { encodeRequest, RawConnection, silentClient } from "../support/raw-connection.ts";
 
 const TIMEOUT_MS = 60_000;
-/** The pool has 12 MiB, so this needs the seat. */
+/** The pool has 12 MiB, so this needs the overdraft. */
 const LARGE = "x".repeat(14_000_000);
 let dkv: ManagedDkv;
 let httpPort: number;

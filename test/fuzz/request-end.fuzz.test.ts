@@ -14,7 +14,8 @@ const arrived = (bytes, length) => ({
 
 /** Returns a request, and a parser that has got `cut` bytes of it after a PING. */
 function begin(random) {
-  const word = () => NOISE.subarray(0, random.chance(0.05) ? 1_100_000 : random.magnitude(1, 300) - 1);
+  const word = () =>
+    NOISE.subarray(0, random.chance(0.05) ? 1_100_000 : random.magnitude(1, 300) - 1);
   const bytes = encodeCommand(Array.from({ length: random.between(1, 9) }, word));
   const cut = bytes.length - random.magnitude(1, bytes.length - 4);
   const input = Buffer.concat([encodeCommand(["PING"]), bytes.subarray(0, cut)]);
@@ -52,10 +53,13 @@ test("RequestEnd never waits for more of a damaged request that a parser would r
   }
 });
 
-test.each(["x", "$1x", "$2000", "$999\r\n"])("RequestEnd leaves %j to the parser at once", (line) => {
-  const parser = new RequestParser(LIMITS);
-  parser.feed(Buffer.from("*2\r\n"));
-  parser.next(new Request());
-  const bytes = Buffer.from(`*2\r\n${line}`);
-  expect(parser.awaitedEnd.isWithin(arrived(bytes, bytes.length), 1000)).toBe(true);
-});
+test.each(["x", "$1x", "$2000", "$999\r\n"])(
+  "RequestEnd leaves %j to the parser at once",
+  (line) => {
+    const parser = new RequestParser(LIMITS);
+    parser.feed(Buffer.from("*2\r\n"));
+    parser.next(new Request());
+    const bytes = Buffer.from(`*2\r\n${line}`);
+    expect(parser.awaitedEnd.isWithin(arrived(bytes, bytes.length), 1000)).toBe(true);
+  },
+);

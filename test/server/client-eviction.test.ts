@@ -101,7 +101,9 @@ test("ClientEviction counts no commands that wait for their turn: those clients 
     client.send(["SPEND", "5"], ...Array.from({ length: 20_000 }, () => ["SPEND", "0.01"]));
     eviction.note(client.session);
   }
-  expect(streaming.map(({ session }) => session.state === "turn")).toEqual(streaming.map(() => true));
+  expect(streaming.map(({ session }) => session.state === "turn")).toEqual(
+    streaming.map(() => true),
+  );
   expect(statistics.evictedClients).toBe(0);
   await clients.turns(7000);
   eviction.check();

@@ -20,7 +20,11 @@ test("ClientLimits ends connections that have broken while they were written to"
   const killed: string[] = [];
   const session = (name: string, isBlocked: boolean, remotePort: number | undefined) =>
     ({
-      ...{ outbox: { isBlocked, spilledBytes: 0 }, reply: { pendingBytes: 0 }, closer: { lookForEnd: () => undefined } },
+      ...{
+        outbox: { isBlocked, spilledBytes: 0 },
+        reply: { pendingBytes: 0 },
+        closer: { lookForEnd: () => undefined },
+      },
       socket: { remotePort, terminate: () => killed.push(name) },
       isOnUnixSocket: name === "slow on a Unix socket",
     }) as unknown as Session;

@@ -17,8 +17,15 @@ const ROUNDS = 2;
 const CLIENTS = 60;
 const FLAGS = ["--maxmemory", "256mb", "--appendfsync", "no"];
 const NOISE = Buffer.from(new SimRandom(0).bytes(20_000_000));
-const PAGES = [5000, 300_000, 900_000, 6_000_000, 18_000_000].map((bytes) => NOISE.subarray(0, bytes));
-const AT_REST = { memory_large_values: 0, memory_loose: 0, memory_waiting_clients: 0, spill_bytes: 0 };
+const PAGES = [5000, 300_000, 900_000, 6_000_000, 18_000_000].map((bytes) =>
+  NOISE.subarray(0, bytes),
+);
+const AT_REST = {
+  memory_large_values: 0,
+  memory_loose: 0,
+  memory_waiting_clients: 0,
+  spill_bytes: 0,
+};
 
 const times = (count, make) => Array.from({ length: count }, (_, at) => make(at));
 const readPage = (at) => [["GET", `{s}page:${at}`], shownBulk(PAGES[at])];
@@ -38,7 +45,12 @@ function randomWork(random, key) {
   return random.pick([
     () => [...sets("+OK"), ...gets],
     () => [mset, ...gets],
-    () => [[["MULTI"], "+OK"], ...sets("+QUEUED"), [["EXEC"], expect.stringMatching(/^[*\d]/)], ...gets],
+    () => [
+      [["MULTI"], "+OK"],
+      ...sets("+QUEUED"),
+      [["EXEC"], expect.stringMatching(/^[*\d]/)],
+      ...gets,
+    ],
     () => [mset, pop, ...sets("+OK"), ...gets],
     () => [readPage(random.below(5)), readPage(random.below(4)), mset, ...gets],
   ])();
@@ -53,17 +65,29 @@ async function runRound(seed, { port, tls, ports, pausedPort = ports[0] }) {
     const [client, work] = [await PacedClient.open(port, tls), randomWork(random, key)];
     const share = () => (random.chance(0.4) ? Infinity : random.magnitude(1000, 3_000_000));
     if (index === pausedFrom) await admin.ask(["CLIENT", "PAUSE", "600000", "WRITE"]);
-    const replies = client.allow(share(), random.pick([0, 0, share()])).ask(...work.map(([words]) => words));
-    others.push({ key, client, work, replies, fate: random.pick(["slow", "stalled", "stalled", "gone"]) });
+    const replies = client
+      .allow(share(), random.pick([0, 0, share()]))
+      .ask(...work.map(([words]) => words));
+    others.push({
+      key,
+      client,
+      work,
+      replies,
+      fate: random.pick(["slow", "stalled", "stalled", "gone"]),
+    });
   }
   const slow = others.filter(({ fate }) => fate === "slow");
   const trickle = setInterval(() => slow.map(({ client }) => client.allow(777, 1)), 100);
   using _ = { [Symbol.dispose]: () => clearInterval(trickle) };
   for (const [at, page] of PAGES.entries()) {
     await Bun.sleep(100);
-    const work = [readPage(at), ...(pausedFrom < CLIENTS ? [] : [[["SET", "{s}fast", page], "+OK"]])];
+    const work = [
+      readPage(at),
+      ...(pausedFrom < CLIENTS ? [] : [[["SET", "{s}fast", page], "+OK"]]),
+    ];
     expect(await fast.ask(...work.map(([words]) => words))).toEqual(work.map(([, reply]) => reply));
-    for (const { client, fate } of others) if (fate === "gone" && random.chance(at / 4)) client.vanish();
+    for (const { client, fate } of others)
+      if (fate === "gone" && random.chance(at / 4)) client.vanish();
   }
   clearInterval(trickle);
   await admin.ask(["CLIENT", "UNPAUSE"]);
@@ -73,7 +97,10 @@ async function runRound(seed, { port, tls, ports, pausedPort = ports[0] }) {
     await fast.ask(["RPUSH", `${key}:list`, "x"]);
   }
   for (const { key, work, replies } of left)
-    expect({ key, replies: await replies }).toEqual({ key, replies: work.map(([, reply]) => reply) });
+    expect({ key, replies: await replies }).toEqual({
+      key,
+      replies: work.map(([, reply]) => reply),
+    });
   for (const each of ports)
     await until(`the account is at rest after seed ${seed}`, async () =>
       Bun.deepMatch(AT_REST, await infoNumbers(each)),

@@ -6,12 +6,12 @@
  */
 
 import type { Socket } from "bun";
+import type { SpillFile } from "../../src/base/disk/spill-file.ts";
 import { MemoryAccount } from "../../src/base/memory/memory-account.ts";
 import { SYSTEM_USER } from "../../src/execution/access/user.ts";
 import type { ServerContext } from "../../src/execution/handler.ts";
 import { Statistics } from "../../src/execution/statistics/statistics.ts";
 import { Request } from "../../src/resp/request.ts";
-import type { SpillFile } from "../../src/base/disk/spill-file.ts";
 import { Session } from "../../src/server/session/session.ts";
 import { BATCH_REQUESTS } from "../../src/server/session/session-runner.ts";
 import type { SessionHost } from "../../src/server/session/session-state.ts";

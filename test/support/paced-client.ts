@@ -1,8 +1,8 @@
 /** A client whose link the test controls: how much of its requests has been sent, and whether it reads. */
 import type { Socket, TLSOptions } from "bun";
+import { setSocketBuffers } from "../../bench/memory/load-client.ts";
 import { ReplyScanner } from "../../src/resp/reply-splitter.ts";
 import { encodeCommand, type Words } from "../../src/resp/request-encoder.ts";
-import { setSocketBuffers } from "../../bench/memory/load-client.ts";
 
 /** Returns a short reply as it is, without its last line end, and a digest of a long one. */
 const shown = (reply: Buffer): string =>

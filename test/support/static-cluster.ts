@@ -3,7 +3,6 @@
  * links in memory that do what a test wants. Nothing is replicated: a replica holds what a test puts there.
  */
 
-import { memorySpill } from "./memory-spill.ts";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -44,6 +43,7 @@ import type { PeerLink } from "../../src/server/peers/peer-link.ts";
 import { Server } from "../../src/server/server.ts";
 import type { Store } from "../../src/store/store.ts";
 import { freePort } from "./dkv-process.ts";
+import { memorySpill } from "./memory-spill.ts";
 import { openStore } from "./store-parts.ts";
 
 const noDirectory = () => Promise.reject(new CommandError("ERR a static node keeps no documents"));

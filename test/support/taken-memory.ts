@@ -1,6 +1,7 @@
 /** Lets a test have the memory of a server, so that clients wait for it. */
-import { askAll } from "./dkv-cluster.ts";
+
 import type { HolderKind, MemoryAccount } from "../../src/base/memory/memory-account.ts";
+import { askAll } from "./dkv-cluster.ts";
 
 /** Takes the overdraft of `kind`, and the pool but for `leftBytes`. Returns the function that gives them back. */
 export function takeMemory(account: MemoryAccount, leftBytes = 0, kind: HolderKind = "client") {

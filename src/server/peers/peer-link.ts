@@ -27,8 +27,8 @@ import {
   UNWATCHED,
 } from "../../routing/forward-unit.ts";
 import { isTicket } from "../../routing/wait-messages.ts";
-import type { SessionHost } from "../session/session-state.ts";
 import type { Session } from "../session/session.ts";
+import type { SessionHost } from "../session/session-state.ts";
 import { PeerSession } from "./peer-session.ts";
 import { PeerWaits } from "./peer-waits.ts";
 

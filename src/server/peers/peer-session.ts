@@ -29,9 +29,9 @@ import {
   UNKNOWN,
   type UnitPieces,
 } from "../../routing/forward-unit.ts";
-import type { SessionHost } from "../session/session-state.ts";
 import { Session } from "../session/session.ts";
 import { SCARCE_READ_BYTES } from "../session/session-memory.ts";
+import type { SessionHost } from "../session/session-state.ts";
 import { type PeerReplies, PeerSocket, type ReplyLink } from "./peer-socket.ts";
 
 /** Settled units are removed from the queue in groups of this size, unless it has run empty before. */

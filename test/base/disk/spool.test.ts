@@ -8,41 +8,44 @@ import { memorySpill } from "../../support/memory-spill.ts";
 const MIB = 1 << 20;
 const NOISE = Buffer.from(new SimRandom(1).bytes(MIB));
 
-test.each([1, 2, 3, 4])("Spool gives back its bytes in order, also from a small disk; seed %d", (seed) => {
-  const random = new SimRandom(seed);
-  const file = memorySpill(seed * MIB);
-  const spool = new Spool(file);
-  let model = Buffer.alloc(0);
-  const steps = [
-    (bytes) => {
-      model = Buffer.concat([model, bytes]);
-      spool.push(bytes);
-    },
-    (bytes) => {
-      model = Buffer.concat([bytes, model]);
-      spool.unshift([bytes.subarray(0, 3), bytes.subarray(3)]);
-    },
-    (bytes) => {
-      model = Buffer.concat([model, bytes.subarray(0, spool.write(bytes))]);
-    },
-    () => spool.spill() && spool.spill(),
-  ];
-  for (let step = 0; step < 300; step++) {
-    random.pick(steps)(Buffer.from(NOISE.subarray(step, step + random.magnitude(1, 900_000))));
-    expect(spool.length).toBe(model.length);
-    expect(file.diskBytes).toBeLessThanOrEqual(seed * MIB);
-    while (model.length > 0 && random.chance(0.7)) {
-      const offset = random.below(model.length);
-      expect(spool.peek(offset)[0]).toBe(model[offset]);
-      const bytes = spool.shift(random.pick([100, 5000, Infinity, Infinity]));
-      expect(bytes.equals(model.subarray(0, bytes.length))).toBe(true);
-      model = model.subarray(bytes.length);
+test.each([1, 2, 3, 4])(
+  "Spool gives back its bytes in order, also from a small disk; seed %d",
+  (seed) => {
+    const random = new SimRandom(seed);
+    const file = memorySpill(seed * MIB);
+    const spool = new Spool(file);
+    let model = Buffer.alloc(0);
+    const steps = [
+      (bytes) => {
+        model = Buffer.concat([model, bytes]);
+        spool.push(bytes);
+      },
+      (bytes) => {
+        model = Buffer.concat([bytes, model]);
+        spool.unshift([bytes.subarray(0, 3), bytes.subarray(3)]);
+      },
+      (bytes) => {
+        model = Buffer.concat([model, bytes.subarray(0, spool.write(bytes))]);
+      },
+      () => spool.spill() && spool.spill(),
+    ];
+    for (let step = 0; step < 300; step++) {
+      random.pick(steps)(Buffer.from(NOISE.subarray(step, step + random.magnitude(1, 900_000))));
+      expect(spool.length).toBe(model.length);
+      expect(file.diskBytes).toBeLessThanOrEqual(seed * MIB);
+      while (model.length > 0 && random.chance(0.7)) {
+        const offset = random.below(model.length);
+        expect(spool.peek(offset)[0]).toBe(model[offset]);
+        const bytes = spool.shift(random.pick([100, 5000, Infinity, Infinity]));
+        expect(bytes.equals(model.subarray(0, bytes.length))).toBe(true);
+        model = model.subarray(bytes.length);
+      }
     }
-  }
-  spool.clear();
-  file.tidy();
-  expect([file.writtenBytes > MIB, file.usedBytes, file.diskBytes]).toEqual([true, 0, 0]);
-});
+    spool.clear();
+    file.tidy();
+    expect([file.writtenBytes > MIB, file.usedBytes, file.diskBytes]).toEqual([true, 0, 0]);
+  },
+);
 
 test("SpillFile has no name, shows no text, and never encrypts two blocks alike", () => {
   const disk = new MemoryFileSystem();

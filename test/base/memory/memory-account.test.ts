@@ -24,7 +24,9 @@ async function runRequests(seed: number, mayForward: boolean) {
     const [account, holder] = [accounts[node]!, holderOf(kind)];
     for (let steps = 1 + random.below(3); steps > 0; steps--) {
       const bytes = 1 + random.below(random.pick([10, 130]));
-      await (random.chance(0.05) ? account.takeOverdraft(holder, bytes) : account.take(holder, bytes));
+      await (random.chance(0.05)
+        ? account.takeOverdraft(holder, bytes)
+        : account.take(holder, bytes));
       peakBytes = Math.max(peakBytes, account.heldBytes);
       await sleep();
       if (random.chance(0.2)) account.give(holder, random.below(holder.heldBytes));
@@ -122,14 +124,18 @@ test("MemoryAccount ends an overdraft that fits the pool, unless its holder has 
 test.each([
   [false, 150],
   [true, 300],
-])("MemoryAccount lets one client pass an overdue one, if that is away: %p", (isAway, heldBytes) => {
-  const [account, clock] = [new MemoryAccount(LIMIT), new SimulatedClock(0)];
-  account.clock = clock;
-  for (let count = 0; count < 3; count++) void account.take({ ...holderOf(), isAway: () => isAway }, 150);
-  const held = [1000, 5000, 5000].map((ms) => {
-    clock.advance(ms);
-    account.review();
-    return account.heldBytes;
-  });
-  expect(held).toEqual([150, heldBytes, heldBytes]);
-});
+])(
+  "MemoryAccount lets one client pass an overdue one, if that is away: %p",
+  (isAway, heldBytes) => {
+    const [account, clock] = [new MemoryAccount(LIMIT), new SimulatedClock(0)];
+    account.clock = clock;
+    for (let count = 0; count < 3; count++)
+      void account.take({ ...holderOf(), isAway: () => isAway }, 150);
+    const held = [1000, 5000, 5000].map((ms) => {
+      clock.advance(ms);
+      account.review();
+      return account.heldBytes;
+    });
+    expect(held).toEqual([150, heldBytes, heldBytes]);
+  },
+);

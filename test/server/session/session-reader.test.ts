@@ -31,48 +31,58 @@ test.each([
   [30, false, 31],
   [100, true, 101],
   [100, false, 1],
-])("a broken connection's last %d commands run if they have room; a spill file: %p", async (count, spills, runCount) => {
-  const clients = new FakeClients(spills ? memorySpill() : undefined);
-  const { session } = clients.open();
-  session.onData(Buffer.from(encodeRequest(["HOLD"])));
-  for (let i = 0; i < count; i++) session.onData(setOf(100_000));
-  session.closer.onClose();
-  expect(session.keptBytes).toBeLessThan(clients.account.poolBytes);
-  clients.letGo();
-  await clients.turns(50);
-  expect([session.isClosed, session.outbox.sentBytes]).toEqual([true, runCount * "+OK\r\n".length]);
-});
+])(
+  "a broken connection's last %d commands run if they have room; a spill file: %p",
+  async (count, spills, runCount) => {
+    const clients = new FakeClients(spills ? memorySpill() : undefined);
+    const { session } = clients.open();
+    session.onData(Buffer.from(encodeRequest(["HOLD"])));
+    for (let i = 0; i < count; i++) session.onData(setOf(100_000));
+    session.closer.onClose();
+    expect(session.keptBytes).toBeLessThan(clients.account.poolBytes);
+    clients.letGo();
+    await clients.turns(50);
+    expect([session.isClosed, session.outbox.sentBytes]).toEqual([
+      true,
+      runCount * "+OK\r\n".length,
+    ]);
+  },
+);
 
 test.each([
   [900_000, true],
   [1_100_000, true],
   [900_000, false],
-])("60 clients with values of %d bytes in long chunks wait in little memory, and are served; room on the disk: %p", async (bytes, hasRoom) => {
-  const spill = memorySpill(hasRoom ? Infinity : 0);
-  const clients = new FakeClients(spill);
-  const { account } = clients;
-  const input = Buffer.concat([setOf(bytes), encodeRequest(["REPLY", "7"])]);
-  const all = Array.from({ length: 60 }, () => clients.open());
-  const send = async (turns) => {
-    for (let turn = 0; turn < turns; turn++) {
-      for (const { session, isPaused } of all) {
-        const rest = input.subarray(session.receivedEnd);
-        if (!isPaused && rest.length > 0) session.onData(Buffer.from(rest.subarray(0, CHUNK_BYTES)));
+])(
+  "60 clients with values of %d bytes in long chunks wait in little memory, and are served; room on the disk: %p",
+  async (bytes, hasRoom) => {
+    const spill = memorySpill(hasRoom ? Infinity : 0);
+    const clients = new FakeClients(spill);
+    const { account } = clients;
+    const input = Buffer.concat([setOf(bytes), encodeRequest(["REPLY", "7"])]);
+    const all = Array.from({ length: 60 }, () => clients.open());
+    const send = async (turns) => {
+      for (let turn = 0; turn < turns; turn++) {
+        for (const { session, isPaused } of all) {
+          const rest = input.subarray(session.receivedEnd);
+          if (!isPaused && rest.length > 0)
+            session.onData(Buffer.from(rest.subarray(0, CHUNK_BYTES)));
+        }
+        await clients.turns(1);
       }
-      await clients.turns(1);
-    }
-  };
-  for (const client of all) client.read(MIB);
-  const giveBack = takeMemory(account);
-  await send(3);
-  expect(account.waitingCount).toBeGreaterThan(40);
-  expect(account.looseBytes < 9 * MIB).toBe(hasRoom);
-  all.pop().session.kill();
-  giveBack();
-  await send(200);
-  expect(all.map(({ session }) => session.outbox.sentBytes)).toEqual(all.map(() => 12));
-  expect([account.heldBytes, account.looseBytes, spill.usedBytes]).toEqual([0, 0, 0]);
-});
+    };
+    for (const client of all) client.read(MIB);
+    const giveBack = takeMemory(account);
+    await send(3);
+    expect(account.waitingCount).toBeGreaterThan(40);
+    expect(account.looseBytes < 9 * MIB).toBe(hasRoom);
+    all.pop().session.kill();
+    giveBack();
+    await send(200);
+    expect(all.map(({ session }) => session.outbox.sentBytes)).toEqual(all.map(() => 12));
+    expect([account.heldBytes, account.looseBytes, spill.usedBytes]).toEqual([0, 0, 0]);
+  },
+);
 
 test("a client that waits behind a thousand others keeps one KiB of its request", () => {
   const clients = new FakeClients(memorySpill());

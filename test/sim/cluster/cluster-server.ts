@@ -6,7 +6,6 @@
  *                                                     └─► PeerForwarding ══ forward-transport.ts ══ other nodes
  */
 
-import { memorySpill } from "../../support/memory-spill.ts";
 import { SetBackup } from "../../../src/app/node/set-backup.ts";
 import { NodeUsers } from "../../../src/app/node/stored-users.ts";
 import type { Archiver } from "../../../src/backup/archiver/archiver.ts";
@@ -38,6 +37,7 @@ import { PeerForwarding } from "../../../src/server/peers/peer-forwarding.ts";
 import { Server } from "../../../src/server/server.ts";
 import type { SyncPolicy } from "../../../src/store/log/commit-pipeline.ts";
 import type { Store } from "../../../src/store/store.ts";
+import { memorySpill } from "../../support/memory-spill.ts";
 import { openStore } from "../../support/store-parts.ts";
 import { simulatedPool } from "../executor.ts";
 import type { Life } from "../process.ts";
