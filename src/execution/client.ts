@@ -94,7 +94,7 @@ export interface RoutingView {
   readonly peerWait: PeerWaitView | undefined;
   /** True while a peer runs commands of the other node itself, not those of a client. */
   readonly isNodeAsking: boolean;
-  /** For a peer: its commands are handed back instead of run. The other node sends them again (routing/deferral.ts). */
+  /** For a peer: its commands are handed back instead of run. The other node sends them again (routing/backpressure/deferral.ts). */
   isDeferring: boolean;
   /** For a peer: deferring begins once ReplyQueue.position has reached this; infinite for all others. */
   readonly creditEnd: number;

@@ -4,7 +4,7 @@ import { ByteChunks } from "../base/memory/byte-chunks.ts";
 import type { User } from "../execution/access/user.ts";
 import type { Client, PeerWaitView, RoutingView } from "../execution/client.ts";
 import type { ReadMode } from "../execution/router.ts";
-import type { Deferral } from "./deferral.ts";
+import type { Deferral } from "./backpressure/deferral.ts";
 import type { UnitUser } from "./forward-unit.ts";
 import { Lanes } from "./lane.ts";
 import type { Confirmation } from "./reads/read-questions.ts";

@@ -42,6 +42,7 @@ import {
 } from "../execution/table/command-table.ts";
 import { keySlotOfKeys, NO_SLOT, SEVERAL_SLOTS, slotOfKeys } from "../execution/table/key-slots.ts";
 import type { Request } from "../resp/request.ts";
+import { ForwardWindows } from "./backpressure/forward-window.ts";
 import { ClientRouting, type RoutedClient } from "./client-routing.ts";
 import { routeFeed } from "./feed-route.ts";
 import {
@@ -53,7 +54,6 @@ import {
   watchPlan,
 } from "./forward-plans.ts";
 import type { Forwarder, ForwardUnit, RoutedNode } from "./forward-unit.ts";
-import { ForwardWindows } from "./forward-window.ts";
 import { Forwarding, SLOT_NOT_SERVED } from "./forwarding.ts";
 import type { ForwardPlan, Lane } from "./lane.ts";
 import { MapReaders } from "./map-readers.ts";

@@ -31,8 +31,8 @@ import type { Users } from "../execution/access/users.ts";
 import { type CommandSpec, FLAG_FAST } from "../execution/table/command-table.ts";
 import type { Piece } from "../resp/reply-writer.ts";
 import { encodeWords } from "../resp/request-encoder.ts";
+import { Deferral, type DeferralParts } from "./backpressure/deferral.ts";
 import type { ClientRouting, RoutedClient } from "./client-routing.ts";
-import { Deferral, type DeferralParts } from "./deferral.ts";
 import {
   askNode,
   type Forwarder,

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { ForwardWindows } from "../../src/routing/forward-window.ts";
+import { ForwardWindows } from "../../src/routing/backpressure/forward-window.ts";
 import { UnitWork } from "../../src/store/units/interrupt.ts";
 
 function clientOf(heldBytes) {

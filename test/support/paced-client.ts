@@ -24,20 +24,24 @@ export class PacedClient {
 
   static async open(port: number, tls?: TLSOptions): Promise<PacedClient> {
     const client = new PacedClient();
-    client.#socket = await Bun.connect({
+    await client.#connect(port, tls);
+    await client.ask(["PING"]);
+    return client;
+  }
+
+  async #connect(port: number, tls?: TLSOptions): Promise<void> {
+    this.#socket = await Bun.connect({
       ...{ hostname: "127.0.0.1", port, tls },
       socket: {
-        data: (_, chunk) => client.#onData(chunk),
-        drain: () => client.#write(),
+        data: (_, chunk) => this.#onData(chunk),
+        drain: () => this.#write(),
         close: () => {
-          client.isClosed = true;
-          for (const resolve of client.#due.splice(0)) resolve("closed");
+          this.isClosed = true;
+          for (const resolve of this.#due.splice(0)) resolve("closed");
         },
       },
     });
-    setSocketBuffers(client.#socket, true);
-    await client.ask(["PING"]);
-    return client;
+    setSocketBuffers(this.#socket, true);
   }
 
   /** From now on the client sends so many bytes, and reads about so many. */

@@ -7,7 +7,7 @@
  * units here has a session of its own, so that a client that waits for the disk holds up no other one. Afterwards the session
  * is free for another client. Only a client that watches keys keeps its session until its transaction has ended.
  *
- * While the link is crowded, no further unit waits here: it is deferred, and its sender brings it again (routing/deferral.ts).
+ * While the link is crowded, no further unit waits here: it is deferred, and its sender brings it again (routing/backpressure/deferral.ts).
  *
  * The link's owner closes it when the connection to the node ends. Units that are not settled then have an unknown outcome,
  * and all watches end.

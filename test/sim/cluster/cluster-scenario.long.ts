@@ -6,6 +6,8 @@
  */
 
 import { describe, expect, spyOn, test } from "bun:test";
+import { SpillFile } from "../../../src/base/disk/spill-file.ts";
+import { MemoryAccount } from "../../../src/base/memory/memory-account.ts";
 import { HeldUnit } from "../../../src/execution/held-unit.ts";
 import { RunningJobs } from "../../../src/lsm/compaction/running-jobs.ts";
 import { PeerSession } from "../../../src/server/peers/peer-session.ts";
@@ -90,6 +92,25 @@ test(
     } finally {
       picks.mockRestore();
     }
+  },
+  TIMEOUT_MS,
+);
+
+test.each(["sharded", "plain"])(
+  "a %s cluster does so while every waiting session is spilled",
+  (mode) => {
+    using reads = spyOn(SpillFile.prototype, "read");
+    const { count } = MemoryAccount.prototype;
+    using _ = { [Symbol.dispose]: () => Object.assign(MemoryAccount.prototype, { count }) };
+    MemoryAccount.prototype.count = function (bytes) {
+      count.call(this, this.isFlooded || bytes <= 0 ? bytes : bytes + this.limitBytes);
+    };
+    const scenario = clusterScenario(undefined, mode, (swarm) => ({
+      ...swarm,
+      clients: { ...swarm.clients, thinkMicros: 5000, valueBytes: 6000 },
+    }));
+    for (let seed = FIRST_SEED; seed < FIRST_SEED + 2; seed++) scenario.run(seed);
+    expect(reads).toHaveBeenCalled();
   },
   TIMEOUT_MS,
 );

@@ -2,8 +2,8 @@
  * Bounds the memory of the long writes that one replica set has not answered. Such a write cannot be spilled, since it may have to
  * be sent again, and its owner may be paused. Further ones wait here in order, before they have begun, and can be spilled.
  */
-import type { MemoryAccount } from "../base/memory/memory-account.ts";
-import type { RoutedClient } from "./client-routing.ts";
+import type { MemoryAccount } from "../../base/memory/memory-account.ts";
+import type { RoutedClient } from "../client-routing.ts";
 
 /** Of the account's pool. A single write may be longer. */
 const WINDOW_SHARE = 0.5;

@@ -9,8 +9,8 @@
  *
  * The client's next commands wait until all its lanes have ended. The owner keeps nothing, so a client may read as late as it likes.
  */
-import type { Clock, Timer } from "../base/clock.ts";
-import type { Lane, LaneClient, LaneUnit } from "./lane.ts";
+import type { Clock, Timer } from "../../base/clock.ts";
+import type { Lane, LaneClient, LaneUnit } from "../lane.ts";
 
 const FIRST_WAIT_MS = 25;
 const WAIT_MS_MAX = 800;
