@@ -25,6 +25,8 @@ const CLIENT_HELP = [
   "    Accepted, and without an effect on this port.",
   "SETNAME <name>",
   "    Assign the name <name> to the current connection.",
+  "TRACKING|NO-EVICT|NO-TOUCH (ON|OFF)",
+  "    Accepted, and without an effect on this port.",
 ];
 
 export function replyHelpLines({ reply }: SentinelContext, lines: readonly string[]): void {
@@ -148,6 +150,12 @@ function clientSetInfo({ request, reply }: SentinelContext): void {
   else reply.error(problem);
 }
 
+/** rueidis sets up a sentinel's connection like any other, and gives up after an error. The port has no keys to track or touch. */
+function clientSwitch({ request, reply }: SentinelContext): void {
+  if (isWord(request, 2, "on") || isWord(request, 2, "off")) reply.ok();
+  else reply.error(SYNTAX_ERROR);
+}
+
 function role({ service, reply }: SentinelContext): void {
   const set = service.monitored();
   reply.array(2);
@@ -214,6 +222,9 @@ export const CONNECTION_COMMANDS: SentinelCommands = {
   "client|getname": { arity: 2, run: clientGetName },
   "client|help": { arity: 2, run: (context) => replyHelpLines(context, CLIENT_HELP) },
   "client|id": { arity: 2, run: ({ client, reply }) => reply.integer(client.id) },
+  "client|no-evict": { arity: 3, run: clientSwitch },
+  "client|no-touch": { arity: 3, run: clientSwitch },
   "client|setinfo": { arity: 4, run: clientSetInfo },
   "client|setname": { arity: 3, run: clientSetName },
+  "client|tracking": { arity: -3, run: clientSwitch },
 };

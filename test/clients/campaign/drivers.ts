@@ -26,6 +26,7 @@ function build(folder: string, program: string, ...words: string[]): void {
   execFileSync(program, words, {
     cwd: join(import.meta.dir, folder),
     stdio: ["ignore", 2, 2],
+    env: { MAVEN_OPTS: FRUGAL_JVM.join(" "), ...process.env },
     timeout: BUILD_MS_MAX,
   });
 }

@@ -2,10 +2,18 @@
  * One client of a library, with its own counters. Every write is an INCR, so each reply shows whether an earlier write is lost, and
  * each read whether it is stale.
  */
+import { SLOT_COUNT, type SlotHash, slotOf } from "../../../src/base/slots/slot.ts";
 import type { Driver } from "./drivers.ts";
 
-/** Enough for each pair of a guessed and a true owner. */
-const TAGS = 12;
+const isInFirstSet = (tag: string, hash: SlotHash) =>
+  slotOf(Buffer.from(tag), 0, tag.length, hash) < SLOT_COUNT / 2;
+/** Hash tags, by the set at which a library looks for them and the set that has them with crc32. */
+const TAGS = [
+  ...Map.groupBy(
+    Array.from({ length: 200 }, (_, at) => `tag${at}`),
+    (tag) => `${isInFirstSet(tag, "crc16")} ${isInFirstSet(tag, "crc32")}`,
+  ).values(),
+];
 const MESSAGE_ATTEMPTS = 50;
 const MESSAGE_PAUSE_MS = 100;
 
@@ -32,14 +40,16 @@ export class LibraryClient {
     await this.#call("open", ...this.#words, ...ports.map(String));
   }
 
-  /** Uses all replica sets in each way. Rejects with the library's first error. */
-  async work(): Promise<void> {
-    for (const key of this.#keys("single")) {
-      await this.#increment("increment", [key]);
-      await this.#read(key);
-    }
-    await this.#increment("pipeline", this.#keys("piped"));
-    for (const key of this.#keys("pair")) await this.#increment("transaction", [key, `${key}:2`]);
+  /** Uses all replica sets in each way, on other slots for each `round`. Rejects with the library's first error. */
+  async work(round = 0): Promise<void> {
+    const keysOf = (kind: number) => TAGS.map((tags) => `${this.name}:{${tags[3 * round + kind]}}`);
+    const singles = keysOf(0).map((key) =>
+      this.#increment("increment", [key]).then(() => this.#read(key)),
+    );
+    await Promise.allSettled(singles);
+    await Promise.all(singles);
+    await this.#increment("pipeline", keysOf(1));
+    for (const key of keysOf(2)) await this.#increment("transaction", [key, `${key}:2`]);
     const found = new Set(await this.#call("scan", `${this.name}:*`));
     const missed = [...this.#seen.keys()].filter((key) => !found.has(key));
     if (missed.length > 0) throw new Error(`scan: ${missed.length} keys are missing`);
@@ -63,10 +73,6 @@ export class LibraryClient {
     for (const [at, [key, least]] of seen.entries())
       if (!(Number(values[at]) >= least))
         this.faults.add(`${key} ends as ${values[at]}, below ${least}`);
-  }
-
-  #keys(kind: string): string[] {
-    return Array.from({ length: TAGS }, (_, at) => `${this.name}:{${kind}${at * 37}}`);
   }
 
   #call(verb: string, ...words: string[]): Promise<string[]> {

@@ -18,7 +18,7 @@ const CLUSTERS: Readonly<Record<string, DkvClusterOptions>> = {
   crc16: { ...SET, sets: 2, slotHash: "crc16" },
 };
 const ABSENT_KEY = "absent";
-const HEALTHY_ROUNDS = 3;
+const HEALTHY_ROUNDS = 6;
 const PAUSE_MS = 200;
 const TUNED_MS_MAX = 5000;
 /** A client that does not work again by then is given up. */
@@ -37,7 +37,7 @@ function waysOf({ nodes }: DkvCluster, survivor: ClusterProcess): Record<string,
 async function useHealthy(client: LibraryClient, ports: readonly number[]): Promise<void> {
   try {
     await client.open(ports);
-    for (let round = 0; round < HEALTHY_ROUNDS; round++) await client.work();
+    for (let round = 0; round < HEALTHY_ROUNDS; round++) await client.work(round);
     await client.exchangeMessage();
   } catch (error) {
     client.faults.add(`while healthy: ${error}`);
@@ -101,12 +101,15 @@ async function runOn(cluster: DkvCluster, drivers: ReadonlyMap<DriverProgram, Dr
   const libraries = [...drivers].flatMap(([program, driver]) =>
     program.libraries.map((library) => ({ library, driver })),
   );
+  // For one server, the manual's settings are the defaults.
   for (const [way, ports] of Object.entries(waysOf(cluster, survivor)))
-    for (const { library, driver } of libraries)
-      for (const isTuned of [false, true]) {
-        clients.push(new LibraryClient(driver, library, way, isTuned));
-        await useHealthy(clients.at(-1)!, ports);
-      }
+    for (const isTuned of way === "single" ? [true] : [false, true]) {
+      const added = libraries.map(
+        ({ library, driver }) => new LibraryClient(driver, library, way, isTuned),
+      );
+      await Promise.all(added.map((client) => useHealthy(client, ports)));
+      clients.push(...added);
+    }
   for (const { client, ms, lastError } of await killUnder(clients, victim, survivor)) {
     await client.audit((keys) => readAll(survivor, keys));
     if (client.isTuned && ms > TUNED_MS_MAX) client.faults.add("it works again too late");

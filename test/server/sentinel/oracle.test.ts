@@ -65,6 +65,11 @@ const SCRIPTS: Readonly<Record<string, string>> = {
     client setname
     client setname ""
     client getname
+    client tracking on optin
+    client tracking off
+    client tracking x
+    client tracking
+    client no-evict on
     client id a`,
   HELLO: `hello
     hello 1
