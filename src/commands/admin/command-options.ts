@@ -31,6 +31,7 @@ const FIELDS = `(<identifier> [AS <attribute>]
   (TEXT [WEIGHT <weight:double>] [NOSTEM] | TAG [SEPARATOR <separator>] [CASESENSITIVE] | NUMERIC | GEO | ${VECTOR})
   [WITHSUFFIXTRIE] [INDEXEMPTY] [INDEXMISSING] [SORTABLE [UNF]] [NOINDEX] ...)`;
 const OF_INDEX = `[ON (HASH|JSON)] ${list("PREFIX", "<prefix>")} [LANGUAGE <language>] [SCORE <score:double>]
+  [FILTER <expression>] [SCORE_FIELD <field>]
   ${list("STOPWORDS", "<word>")} [SKIPINITIALSCAN] [MAXTEXTFIELDS] [NOHL] [NOOFFSETS]`;
 const OF_QUERY = `[VERBATIM] [SCORER <scorer>] [TIMEOUT <milliseconds:integer>] [LIMIT <offset:integer> <count:integer>]
   ${list("PARAMS", "<name> <value>")} [DIALECT <dialect:integer>] [WITHCOUNT|WITHOUTCOUNT]

@@ -32,7 +32,7 @@ const RULE_OPTIONS = [
   ["filter", "FILTER", ""],
   ["default_language", "LANGUAGE", "english"],
   ["language_field", "LANGUAGE_FIELD", "__language"],
-  ["score_field", "SCORE_FIELD", "__score"],
+  ["score_field", "SCORE_FIELD", ""],
   ["payload_field", "PAYLOAD_FIELD", "__payload"],
 ] as const;
 /** These only save or reserve memory in Redis. */

@@ -25,7 +25,8 @@ const ask = (port: number, ...lines: string[]) =>
 const scan = (...flags: string[]) =>
   new RunningImport(`redis://127.0.0.1:${source}`, "-p", target, "--scan", ...flags);
 const BOOKS = "FT.CREATE books PREFIX 1 b: SCHEMA title TEXT WEIGHT 0.1 SORTABLE";
-const DOCS = `FT.CREATE docs ON JSON PREFIX 2 k: j: SCORE 0.5 STOPWORDS 0 SCHEMA $.t AS SORTABLE TAG SEPARATOR ; CASESENSITIVE
+const DOCS = `FT.CREATE docs ON JSON PREFIX 2 k: j: SCORE 0.5 STOPWORDS 0
+  LANGUAGE german FILTER @__key!="j:0" SCORE_FIELD $.s SCHEMA $.t AS SORTABLE TAG SEPARATOR ; CASESENSITIVE
   $.v AS v VECTOR HNSW 8 TYPE FLOAT32 DIM 2 DISTANCE_METRIC L2 M 5`;
 
 beforeAll(async () => {
