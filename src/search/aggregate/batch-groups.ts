@@ -1,6 +1,6 @@
 /** Gives batches of cached values to a GROUPBY that is the first stage. It makes no object for a row (`bench search`). */
 import type { RowValue } from "../expressions/row-values.ts";
-import type { CachedValue, ValueBatch } from "../query/row-fields.ts";
+import { BATCH_ROWS, type CachedValue, type ValueBatch } from "../query/row-fields.ts";
 import type { Accumulator, ReducedRow } from "./reducers.ts";
 
 export interface BatchProperty {
@@ -15,70 +15,78 @@ export interface OpenGroups {
   accumulatorsOf(values: readonly RowValue[]): Accumulator[];
 }
 
-/** A level for each property of the groups. */
-interface GroupNode {
-  below: Map<CachedValue, GroupNode> | undefined;
-  accumulators: Accumulator[] | undefined;
-}
+const NO_NUMBERS = new Float64Array(BATCH_ROWS).fill(Number.NaN);
+const GROUP_OF_ROW = new Int32Array(BATCH_ROWS);
 
 /** It stands for the current row of its batch, too. */
 export class BatchGroups implements ReducedRow {
   readonly #properties: readonly BatchProperty[];
+  readonly #names: readonly string[];
   readonly #groups: OpenGroups;
-  readonly #groupColumns: readonly number[];
   #batch!: ValueBatch;
-  #at = 0;
-  /** The last property that was asked for. */
+  #row = 0;
+  /** The last property that was asked for, its column, and those of its values that are plain numbers. */
   #name: string | undefined = undefined;
   #column = 0;
+  #numbers: Float64Array = NO_NUMBERS;
 
   /** REQUIRES: `properties` has one for each column of a batch, and all that the stage reads. */
   constructor(properties: readonly BatchProperty[], groups: OpenGroups) {
     this.#properties = properties;
+    this.#names = properties.map(({ name }) => name);
     this.#groups = groups;
-    this.#groupColumns = groups.properties.map((name) => this.#columnOf(name));
-  }
-
-  #columnOf(property: string): number {
-    return this.#properties.findIndex(({ name }) => name === property);
   }
 
   get(name: string): RowValue {
-    if (name !== this.#name) {
-      this.#name = name;
-      this.#column = this.#columnOf(name);
-    }
-    const property = this.#properties[this.#column]!;
-    const cached = this.#batch.valueAt(this.#column, this.#at);
-    return typeof cached === "number" && property.keepsNumbers ? cached : property.valueOf(cached);
+    if (name !== this.#name) this.#choose(name);
+    const number = this.#numbers[this.#row]!;
+    return Number.isNaN(number)
+      ? this.#properties[this.#column]!.valueOf(this.#batch.valueAt(this.#column, this.#row))
+      : number;
+  }
+
+  #choose(name: string): void {
+    this.#name = name;
+    this.#column = this.#names.indexOf(name);
+    this.#numbers = this.#properties[this.#column]!.keepsNumbers
+      ? this.#batch.numbers[this.#column]!
+      : NO_NUMBERS;
   }
 
   take(batch: ValueBatch): void {
-    const root: GroupNode = { below: undefined, accumulators: undefined };
+    const { properties } = this.#groups;
     this.#batch = batch;
-    for (this.#at = 0; this.#at < batch.count; this.#at++) {
-      const node = this.#nodeBelow(root);
-      node.accumulators ??= this.#openGroup();
-      for (let at = 0; at < node.accumulators.length; at++) node.accumulators[at]!.add(this);
-    }
+    let firstRows = [0];
+    GROUP_OF_ROW.fill(0);
+    for (const name of properties)
+      firstRows = splitGroups(batch, this.#names.indexOf(name), firstRows.length);
+    const groups = firstRows.map((row) => {
+      this.#row = row;
+      return this.#groups.accumulatorsOf(properties.map((name) => this.get(name)));
+    });
+    for (const at of groups[0]!.keys())
+      this.#reduce(groups.map((accumulators) => accumulators[at]!));
   }
 
-  #openGroup(): Accumulator[] {
-    return this.#groups.accumulatorsOf(this.#groups.properties.map((name) => this.get(name)));
-  }
-
-  #nodeBelow(root: GroupNode): GroupNode {
-    let node = root;
-    for (let level = 0; level < this.#groupColumns.length; level++) {
-      const value = this.#batch.valueAt(this.#groupColumns[level]!, this.#at);
-      node.below ??= new Map();
-      let next = node.below.get(value);
-      if (next === undefined) {
-        next = { below: undefined, accumulators: undefined };
-        node.below.set(value, next);
-      }
-      node = next;
+  /** Takes one accumulator for each group. */
+  #reduce(accumulators: readonly Accumulator[]): void {
+    for (let row = 0, { count } = this.#batch; row < count; row++) {
+      this.#row = row;
+      accumulators[GROUP_OF_ROW[row]!]!.add(this);
     }
-    return node;
   }
+}
+
+/** Divides the groups of the rows by one more column. Returns the first row of each new group. */
+function splitGroups(batch: ValueBatch, column: number, groupCount: number): number[] {
+  const byValue = Array.from({ length: groupCount }, () => new Map<CachedValue, number>());
+  const firstRows: number[] = [];
+  for (let row = 0; row < batch.count; row++) {
+    const known = byValue[GROUP_OF_ROW[row]!]!;
+    const value = batch.valueAt(column, row);
+    const group = known.get(value);
+    GROUP_OF_ROW[row] = group ?? firstRows.length;
+    if (group === undefined) known.set(value, firstRows.push(row) - 1);
+  }
+  return firstRows;
 }

@@ -55,6 +55,29 @@ export abstract class Column<Value, Values = unknown> {
     return chunk.values;
   }
 
+  /** Returns the end of the ascending documents[from, to) that are known, and in the chunk of the first. */
+  protected knownEnd(documents: Int32Array, from: number, to: number): number {
+    const chunk = this.chunks[documents[from]! >>> CHUNK_SHIFT];
+    if (chunk === undefined) return from;
+    const { known } = chunk;
+    const last = documents[from]! | MASK;
+    let at = from;
+    if (chunk.knownCount < CHUNK_DOCUMENTS)
+      while (
+        at < to &&
+        documents[at]! <= last &&
+        (known[(documents[at]! & MASK) >>> 5]! & (1 << documents[at]!)) !== 0
+      )
+        at++;
+    else
+      for (let high = to; at < high; ) {
+        const middle = (at + high) >>> 1;
+        if (documents[middle]! <= last) at = middle + 1;
+        else high = middle;
+      }
+    return at;
+  }
+
   has(document: number): boolean {
     return this.valuesAround(document) !== undefined;
   }
@@ -112,18 +135,12 @@ export class NumberColumn extends Column<number, Float64Array> {
   /** Copies the values of documents[from, to), which ascend, to the same places. Returns the place of the first unknown one, or `to`. */
   copy(documents: Int32Array, from: number, to: number, into: Float64Array): number {
     for (let at = from; at < to; ) {
-      const number = documents[at]! >>> CHUNK_SHIFT;
-      const chunk = this.chunks[number];
-      if (chunk === undefined) return at;
-      const { known, values } = chunk;
-      const isWhole = chunk.knownCount === CHUNK_DOCUMENTS;
-      chunk.usedMs = this.host.memory.nowMs;
-      for (const first = number << CHUNK_SHIFT; at < to; at++) {
-        const within = documents[at]! - first;
-        if (within > MASK) break;
-        if (!isWhole && (known[within >>> 5]! & (1 << within)) === 0) return at;
-        into[at] = values[within]!;
-      }
+      const end = this.knownEnd(documents, at, to);
+      if (end === at) return at;
+      const values = this.valuesAround(documents[at]!)!;
+      if (end - at === CHUNK_DOCUMENTS) into.set(values, at);
+      else for (; at < end; at++) into[at] = values[documents[at]! & MASK]!;
+      at = end;
     }
     return to;
   }
@@ -154,6 +171,25 @@ class Texts implements TextBounds {
   least = "";
   most = "";
 
+  get(at: number): string {
+    const code = this.codes[at]!;
+    if (code < 0) return this.common[~code]!;
+    const start = code >>> LENGTH_BITS;
+    return latin1Of(this.bytes, start, start + (code & TEXT_BYTES_MAX));
+  }
+
+  compare(at: number, other: string): number {
+    const code = this.codes[at]!;
+    if (code < 0) return this.common[~code]! < other ? -1 : Number(this.common[~code] !== other);
+    const { bytes } = this;
+    const length = code & TEXT_BYTES_MAX;
+    for (let i = 0; i < length && i < other.length; i++) {
+      const difference = bytes[(code >>> LENGTH_BITS) + i]! - other.charCodeAt(i);
+      if (difference !== 0) return difference;
+    }
+    return length - other.length;
+  }
+
   /** Moves the texts in use to new bytes. */
   resize(length: number): void {
     const { codes, bytes: old } = this;
@@ -180,37 +216,39 @@ export class TextColumn extends Column<string, Texts> {
   }
 
   get(document: number): string | undefined {
-    const texts = this.valuesAround(document);
-    if (texts === undefined) return undefined;
-    const code = texts.codes[document & MASK]!;
-    if (code < 0) return texts.common[~code];
-    const start = code >>> LENGTH_BITS;
-    return latin1Of(texts.bytes, start, start + (code & TEXT_BYTES_MAX));
+    return this.valuesAround(document)?.get(document & MASK);
   }
 
   /** As NumberColumn.copy(). */
   copy(documents: Int32Array, from: number, to: number, into: string[]): number {
-    for (let at = from; at < to; at++) {
-      const text = this.get(documents[at]!);
-      if (text === undefined) return at;
-      into[at] = text;
+    for (let at = from; at < to; ) {
+      const end = this.knownEnd(documents, at, to);
+      if (end === at) return at;
+      for (const texts = this.valuesAround(documents[at]!)!; at < end; at++)
+        into[at] = texts.get(documents[at]! & MASK);
     }
     return to;
   }
 
   /** Compares a document's text with another one, and makes no string of it. Returns undefined if it is not known. */
   compare(document: number, other: string): number | undefined {
-    const texts = this.valuesAround(document);
-    if (texts === undefined) return undefined;
-    const code = texts.codes[document & MASK]!;
-    if (code < 0) return texts.common[~code]! < other ? -1 : Number(texts.common[~code] !== other);
-    const { bytes } = texts;
-    const length = code & TEXT_BYTES_MAX;
-    for (let at = 0; at < length && at < other.length; at++) {
-      const difference = bytes[(code >>> LENGTH_BITS) + at]! - other.charCodeAt(at);
-      if (difference !== 0) return difference;
-    }
-    return length - other.length;
+    return this.valuesAround(document)?.compare(document & MASK, other);
+  }
+
+  /** Passes over documents[from, to) of one whole chunk while their texts are above `bound`, or below if `sign` is −1. Returns where it stops. */
+  passBeyond(documents: Int32Array, from: number, to: number, bound: string, sign: number): number {
+    const first = documents[from]! & ~MASK;
+    const chunk = this.chunks[first >>> CHUNK_SHIFT];
+    if (chunk?.knownCount !== CHUNK_DOCUMENTS) return from;
+    const texts = chunk.values;
+    let at = from;
+    while (
+      at < to &&
+      documents[at]! - first <= MASK &&
+      sign * texts.compare(documents[at]! - first, bound) > 0
+    )
+      at++;
+    return at;
   }
 
   /** REQUIRES: the chunk has memory. */

@@ -27,7 +27,7 @@ export function plainOf(value: RowValue): PlainValue {
 
 /** Returns NaN for a value that is no number. */
 export function toNumber(given: RowValue): number {
-  const value = plainOf(given);
+  const value = typeof given === "number" ? given : plainOf(given);
   if (typeof value === "number") return value;
   return (typeof value === "string" ? numberOfText(value) : undefined) ?? Number.NaN;
 }

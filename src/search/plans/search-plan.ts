@@ -65,14 +65,18 @@ export class SearchPlan implements QueryPlan {
     while (words.hasMore) this.#takeOption(words);
     if (this.#returned?.length === 0) this.#hasContent = false;
     const parsed = parseQuery(source, definition, this.#options);
-    const query = { ...parsed, condition: joined("and", [parsed.condition, ...this.#filters])! };
+    const query =
+      this.#filters.length === 0
+        ? parsed
+        : { ...parsed, condition: joined("and", [parsed.condition, ...this.#filters])! };
     const sorted =
       this.#sort === undefined ? [] : [{ identifier: this.#sort.name, name: this.#sort.name }];
     this.timeoutMs = this.#options.timeoutMs;
     this.selection = {
       query,
       order: this.#orderOf(query),
-      ...this.#limit,
+      offset: this.#limit.offset,
+      count: this.#limit.count,
       needsScores: this.#hasScores,
       scorer: this.#options.scorer,
       loads: this.#hasContent ? resolveLoads(this.#returned ?? sorted, definition) : [],

@@ -87,6 +87,7 @@ export function joined(
   type: "and" | "or",
   all: readonly (QueryCondition | undefined)[],
 ): QueryCondition | undefined {
+  if (all.length === 1) return all[0];
   const parts = all.flatMap((part) =>
     part?.type === type && part.parts.length > 0 ? part.parts : (part ?? []),
   );

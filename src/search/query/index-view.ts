@@ -119,9 +119,15 @@ export class IndexView {
     return at;
   }
 
-  /** Returns the postings of a term if one step gets them. For use within a step. */
-  peek(term: string): Postings | undefined {
-    return this.#held.get(term) ?? this.#hold(this.caches.terms.open(term));
+  /** Returns the documents that have one of some exact terms, if one step for each gets them. For use within a step. */
+  peek(ranges: readonly TermRange[]): DocumentSet | undefined {
+    const holders = new SetBuilder(this.all.end);
+    for (const { first: term } of ranges) {
+      const postings = this.#held.get(term) ?? this.#hold(this.caches.terms.open(term));
+      if (postings === undefined) return undefined;
+      holders.addAll(postings.documents);
+    }
+    return holders.build();
   }
 
   /** Returns undefined if it has given up after `stepsMax`. */
@@ -173,6 +179,12 @@ export class IndexView {
       if (batch!.next === undefined) return true;
     }
     return false;
+  }
+
+  get mayHide(): boolean {
+    return (
+      this.#hasGaps || this.#startMs >= this.#quietUntilMs || this.#parts.hiddenSlots.length > 0
+    );
   }
 
   /** Returns the hidden documents. With `mayLackFree` it saves the work for numbers without a document. */

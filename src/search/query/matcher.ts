@@ -111,7 +111,7 @@ export class Matcher {
     const { condition, nearest } = this.#query;
     // LangChain filters by a phrase that all documents have. If the nearest ones have it, the others need not be read.
     const wider = nearest === undefined ? condition : withoutPhrases(condition);
-    this.#hidden = yield* this.#view.hidden(needsTerm(wider));
+    if (this.#view.mayHide) this.#hidden = yield* this.#view.hidden(needsTerm(wider));
     if (nearest === undefined) return yield* this.#find(condition);
     if (wider !== condition) {
       const hits = yield* this.#narrowByVector(nearest, yield* this.#find(wider));
@@ -141,7 +141,10 @@ export class Matcher {
 
   *#find(condition: QueryCondition): Steps<DocumentSet> {
     const view = this.#view;
-    const set = (yield* this.#narrow(condition, view.all)).without(this.#hidden);
+    const set = (yield* this.#narrowByAll(
+      condition.type === "and" ? condition.parts : [condition],
+      view.all,
+    )).without(this.#hidden);
     view.memory.use(set.bytes);
     if (!view.hasChanges) return set;
     const changed = yield* this.#those(view.changed, () => true);
@@ -149,71 +152,81 @@ export class Matcher {
   }
 
   /** Returns the documents of the set that meet the condition. It may be wrong about hidden and changed ones. */
-  *#narrow(condition: QueryCondition, set: DocumentSet): Steps<DocumentSet> {
-    if (set.count === 0) return set;
+  #narrow(condition: QueryCondition, set: DocumentSet): Steps<DocumentSet> {
     switch (condition.type) {
       case "and":
-        return condition.parts.length === 0 ? set : yield* this.#narrowByAll(condition.parts, set);
+        return this.#narrowByAll(condition.parts, set);
       case "or":
-        return (yield* this.#union(condition.parts, set, (part) => this.#narrow(part, set)))!;
+        return this.#union(condition.parts, set, (part) =>
+          this.#narrow(part, set),
+        ) as Steps<DocumentSet>;
       case "not":
-        return set.without(yield* this.#narrow(condition.part, set));
+        return this.#exclude(condition.part, set);
       case "optional":
-        return set;
+        return this.#narrowByAll([], set);
       case "weighted":
-        return yield* this.#narrow(condition.part, set);
+        return this.#narrow(condition.part, set);
       case "terms":
-        return (
-          (yield* this.#union(condition.ranges, set, (range) =>
-            withRange(this.#view, range, set),
-          )) ?? (yield* this.#narrowByTest(condition, set))
-        );
+        return this.#narrowByRanges(condition, set);
       case "phrase":
-        return yield* this.#narrowByTest(condition, set);
+        return this.#narrowByTest(condition, set);
       case "keys":
-        return yield* this.#narrowByKeys(condition.keys, set);
+        return this.#narrowByKeys(condition.keys, set);
       case "near":
-        return yield* this.#narrowByVector(condition.clause, set.without(this.#hidden));
+        return this.#narrowByVector(condition.clause, set.without(this.#hidden));
       default:
         return missingCase(condition);
     }
   }
 
+  *#exclude(condition: QueryCondition, set: DocumentSet): Steps<DocumentSet> {
+    return set.without(yield* this.#narrow(condition, set));
+  }
+
+  *#narrowByRanges(
+    condition: QueryCondition & { type: "terms" },
+    set: DocumentSet,
+  ): Steps<DocumentSet> {
+    const found = yield* this.#union(condition.ranges, set, (range) =>
+      withRange(this.#view, range, set),
+    );
+    return found ?? (yield* this.#narrowByTest(condition, set));
+  }
+
+  /** One step intersects the terms whose postings are quick to get, the rarest first. The other parts follow, the cheapest first. */
   *#narrowByAll(parts: readonly QueryCondition[], candidates: DocumentSet): Steps<DocumentSet> {
     const { memory } = this.#view;
-    let ordered = parts;
-    yield () => {
-      ordered = this.#inOrder(parts);
-    };
     let set = candidates;
-    for (const part of ordered) {
+    let others = parts;
+    if (parts.length > 0)
+      yield () => {
+        ({ set, others } = this.#narrowAtOnce(parts, candidates));
+      };
+    for (let at = 0; at < others.length && set.count > 0; at++) {
       const { bytes } = set;
       memory.use(bytes);
-      if (bytes > 0) yield;
-      set = yield* this.#narrow(part, set);
+      yield;
+      set = yield* this.#narrow(others[at]!, set);
       memory.use(-bytes);
     }
     return set;
   }
 
-  /** Sorts the parts of an intersection. For use within a step. */
-  #inOrder(parts: readonly QueryCondition[]): QueryCondition[] {
-    const view = this.#view;
-    let peeks = 0;
-    const sizeOf = ({ first }: TermRange): number =>
-      (peeks++ < PEEKED_TERMS_MAX ? view.peek(first)?.documents.count : undefined) ??
-      view.all.count;
-    return parts
-      .map((part) => {
-        const cost = costOf(part);
-        const size =
-          cost === 0 && part.type === "terms"
-            ? part.ranges.reduce((sum, range) => sum + sizeOf(range), 0)
-            : view.all.count / 2;
-        return { part, cost, size };
-      })
-      .sort((one, other) => one.cost - other.cost || one.size - other.size)
-      .map(({ part }) => part);
+  #narrowAtOnce(parts: readonly QueryCondition[], candidates: DocumentSet) {
+    const known = [candidates];
+    const others: QueryCondition[] = [];
+    let termCount = 0;
+    for (const part of parts) {
+      const ranges = part.type === "terms" && part.ranges.every(isExact) ? part.ranges : undefined;
+      termCount += ranges?.length ?? 0;
+      const holders =
+        ranges !== undefined && termCount <= PEEKED_TERMS_MAX ? this.#view.peek(ranges) : undefined;
+      if (holders === undefined) others.push(part);
+      else known.push(holders);
+    }
+    if (known.length > 2) known.sort((one, other) => one.count - other.count);
+    if (others.length > 1) others.sort((one, other) => costOf(one) - costOf(other));
+    return { set: known.reduce((both, set) => both.and(set)), others };
   }
 
   /** Joins the results for all parts, which are within `set`. Returns undefined if one of them is. */

@@ -207,18 +207,26 @@ class NumberRanker {
     const rankSome = (): void => {
       place += this.#addSome(set, place, contenders);
     };
+    let takenCount = 0;
+    const takeSome = (): void => {
+      const { documents, ranks, count } = contenders;
+      const end = Math.min(count, takenCount + BATCH.documents.length);
+      for (let reads = 0; takenCount < end && reads < STEP_READS; takenCount++)
+        if (this.#offer(best!, documents[takenCount]!, ranks[takenCount]!)) reads++;
+    };
     while (place < set.count) {
       yield rankSome;
-      if (!contenders.isCrowded()) continue;
+      if (!contenders.isCrowded) continue;
       best ??= new BestRows(this.#wanted, BY_RANK, memory);
-      while (contenders.ranks.length > 0) yield () => this.#takeSome(contenders, best!);
+      while (takenCount < contenders.count) yield takeSome;
+      contenders.count = takenCount = 0;
     }
-    const maySkip = best === undefined && this.#offset > 0;
-    const skipped = contenders.prune(maySkip ? yield* contenders.rankAt(this.#offset) : -Infinity);
+    const skipped =
+      best === undefined && this.#offset > 0
+        ? yield* contenders.skip(this.#offset)
+        : contenders.trim();
     best ??= new BestRows(this.#wanted - skipped, BY_RANK, memory);
-    contenders.documents.reverse();
-    contenders.ranks.reverse();
-    while (contenders.ranks.length > 0) yield () => this.#takeSome(contenders, best);
+    while (takenCount < contenders.count) yield takeSome;
     return { skipped, matches: yield* best.sorted() };
   }
 
@@ -232,7 +240,7 @@ class NumberRanker {
     if (by === "score") {
       count ||= 1;
       if (scores === undefined) numbers.fill(0, 0, count);
-      else for (let at = 0; at < count; at++) numbers[at] = scores[place + at]!;
+      else numbers.set(scores.subarray(place, place + count));
     } else if (count > 0 && this.#field !== undefined)
       count = view.caches.sortNumbers(this.#field).getSome(documents, count, numbers);
     else {
@@ -244,31 +252,23 @@ class NumberRanker {
     return count;
   }
 
-  /** Moves some contenders to the best rows. */
-  #takeSome({ documents, ranks }: Contenders, best: BestRows<NumberedMatch>): void {
+  /** Returns false if the document was turned down without a string of its key. */
+  #offer(best: BestRows<NumberedMatch>, document: number, rank: number): boolean {
     const { keys } = this.#parts.view.caches;
-    for (
-      let work = 0;
-      ranks.length > 0 && work < STEP_READS * STEP_READS;
-      work++, documents.pop(), ranks.pop()
-    ) {
-      const document = documents[documents.length - 1]!;
-      const rank = ranks[ranks.length - 1]!;
-      const { last } = best;
-      const isLevel = last !== undefined && (rank >= last.rank || Number.isNaN(rank));
-      if (isLevel && (rank > last.rank || (keys.known.compare(document, last.key) ?? 0) > 0))
-        continue;
-      const hasValue = this.#order.by !== "score" && !Number.isNaN(rank);
-      const sortValue = hasValue ? sortValueOf(this.#sign * rank) : NO_SORT_VALUE;
-      best.add({
-        document,
-        key: keys.get(document),
-        score: scoreOf(this.#parts, document),
-        sortValue,
-        rank,
-      });
-      work += STEP_READS;
-    }
+    const { last } = best;
+    const isLevel = last !== undefined && (rank >= last.rank || Number.isNaN(rank));
+    if (isLevel && (rank > last.rank || (keys.known.compare(document, last.key) ?? 0) > 0))
+      return false;
+    const hasValue = this.#order.by !== "score" && !Number.isNaN(rank);
+    const sortValue = hasValue ? sortValueOf(this.#sign * rank) : NO_SORT_VALUE;
+    best.add({
+      document,
+      key: keys.get(document),
+      score: scoreOf(this.#parts, document),
+      sortValue,
+      rank,
+    });
+    return true;
   }
 }
 
@@ -355,6 +355,12 @@ class TextRanker {
     const rankSome = (): void => {
       const count = this.#parts.matches.read(place, documents, to - place);
       for (let at = 0, reads = 0; at < count && reads < STEP_READS; at++, place++) {
+        const passed =
+          this.#bound === undefined
+            ? 0
+            : this.#column.known.passBeyond(documents, at, count - 1, this.#bound, this.#sign) - at;
+        at += passed;
+        place += passed;
         if (this.#isBehind(documents[at]!)) continue;
         this.#add(documents[at]!);
         reads++;

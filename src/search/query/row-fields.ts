@@ -74,24 +74,24 @@ export function cachedField(
 export class ValueBatch {
   count = 0;
   /** NaN where the value is a text. */
-  readonly #numbers: Float64Array[] = [];
+  readonly numbers: Float64Array[] = [];
   readonly #texts: string[][] = [];
 
   valueAt(column: number, row: number): CachedValue {
-    const number = this.#numbers[column]![row]!;
+    const number = this.numbers[column]![row]!;
     return Number.isNaN(number) ? this.#texts[column]![row]! : number;
   }
 
   fill(columns: readonly ValueColumns[], documents: Int32Array, count: number): void {
     this.count = count;
     for (const [column, known] of columns.entries()) {
-      this.#numbers[column] ??= new Float64Array(BATCH_ROWS);
+      this.numbers[column] ??= new Float64Array(BATCH_ROWS);
       this.#texts[column] ??= Array(BATCH_ROWS).fill("");
       let at = 0;
       for (let from = -1; from < at; ) {
-        from = known.numbers.copy(documents, at, this.count, this.#numbers[column]);
+        from = known.numbers.copy(documents, at, this.count, this.numbers[column]);
         at = known.texts.copy(documents, from, this.count, this.#texts[column]);
-        this.#numbers[column].fill(Number.NaN, from, at);
+        this.numbers[column].fill(Number.NaN, from, at);
       }
       this.count = at;
     }

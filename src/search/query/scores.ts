@@ -175,10 +175,15 @@ class Scorer {
     const sums = this.#frequencies;
     const isByMatch = this.#matches.count < holders.count;
     const [smaller, larger] = isByMatch ? [this.#matches, holders] : [holders, this.#matches];
+    if (smaller === larger) {
+      const end = Math.min(smaller.count, place + documents.length);
+      for (let at = place; at < end; at++) sums[at]! += weight * frequencies[at]!;
+      return end - place;
+    }
     const count = smaller.read(place, documents);
     for (let at = 0; at < count; at++) {
-      if (smaller !== larger && !larger.has(documents[at]!)) continue;
-      const other = smaller === larger ? place + at : larger.placeOf(documents[at]!);
+      if (!larger.has(documents[at]!)) continue;
+      const other = larger.placeOf(documents[at]!);
       if (isByMatch) sums[place + at]! += weight * frequencies[other]!;
       else sums[other]! += weight * frequencies[place + at]!;
     }

@@ -1,6 +1,6 @@
 /** Queries on an index of more than one zone: their results with any state of the caches, and their work once those are full. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, spyOn, test } from "bun:test";
-import { TextColumn } from "../../../src/search/caches/columns.ts";
+import { DocumentSet } from "../../../src/search/caches/document-set.ts";
 import { checkIndexes } from "../../../src/search/index/check-indexes.ts";
 import { PostingTree, TextTree } from "../../../src/search/index/index-trees.ts";
 import type { Store } from "../../../src/store/store.ts";
@@ -55,12 +55,12 @@ async function workOf(query: string, options: string) {
   const spies = [
     spyOn(TextTree.prototype, "get"),
     spyOn(PostingTree.prototype, "scanZone"),
-    spyOn(TextColumn.prototype, "compare"),
+    spyOn(DocumentSet.prototype, "read"),
   ];
   await searchRows(store, words);
-  const [heads, seeks, compared] = spies.map(({ mock }) => mock.calls.length);
+  const [heads, seeks, batches] = spies.map(({ mock }) => mock.calls.length);
   for (const spy of spies) spy.mockRestore();
-  return { heads, seeks, compared };
+  return { heads, seeks, batches };
 }
 
 test("frequent terms, wide ranges and sort values come from the caches", async () => {
@@ -81,7 +81,7 @@ test("a word seeks only in the zones that may have it, and is found after a late
 });
 
 test("a sort by a tag passes over the chunks that cannot have the first row", async () => {
-  expect((await workOf("*", "SORTBY tags LIMIT 0 1")).compared).toBeLessThan(KEY_COUNT / 4);
+  expect((await workOf("*", "SORTBY tags LIMIT 0 1")).batches).toBeLessThan(4);
 });
 
 test("a page among thousands of equal values goes by key", async () => {
