@@ -29,7 +29,7 @@ import {
 import { matchingFileBytes } from "../process-stats.ts";
 import { atMost, type BudgetCheck, printBudgets, printTable, saveResults } from "../report.ts";
 
-const SCALES = { smoke: 0.02, quick: 1, full: 4 };
+const SCALES = { smoke: 0.1, quick: 1, full: 4 };
 const ROUNDS = 5;
 /** Longer than a server waits before it tidies up. */
 const REST_MS = 4000;
