@@ -25,12 +25,12 @@ import { ConstantLoad } from "./constant-load.ts";
 import { COPIES, DkvGroup, hasAllCopies, requireZookeeper } from "./groups.ts";
 import { openStockClient } from "./stock-client.ts";
 
-const SIZES = { full: "12gb", quick: "1gb", smoke: "256mb" };
+const SIZES = { full: "12gb", quick: "1gb", smoke: "128mb" };
 const VALUE_BYTES = 1024;
 /** Values are pieces of so many random bytes, so no block of a table shrinks. */
 const NOISE = randomBytes(32 * 1024 * 1024);
 const NOISE_STEP = 1_000_003;
-const CONNECTIONS = 4;
+const CONNECTIONS = 8;
 const SAMPLED_KEYS = 2000;
 const LOOK_MS = 500;
 const PHASE_MS_MAX = 30 * 60_000;

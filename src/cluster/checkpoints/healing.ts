@@ -141,7 +141,7 @@ export class Healing {
     const { sender, log } = this.#options;
     const copy = sender.status;
     const roomBytes = log.copyRoomBytes;
-    this.#roomBytesMax = copy === undefined ? 0 : Math.max(this.#roomBytesMax, roomBytes);
+    this.#roomBytesMax = copy?.bytesPerSecond ? Math.max(this.#roomBytesMax, roomBytes) : 0;
     if (!copy?.bytesPerSecond) return UNLIMITED;
     const restarts = sender.restartCount - this.#earlierRestarts;
     if (restarts === 0 && 2 * roomBytes > this.#roomBytesMax) return UNLIMITED;

@@ -158,12 +158,15 @@ export class StoreLog implements ReplicatedLog {
     this.keepFor(checkpoint?.last);
     if (checkpoint === undefined) return undefined;
     this.#copy = { last: checkpoint.last, onLost };
-    this.store.housekeeping.disk.hold("copy", {
+    const { disk } = this.store.housekeeping;
+    disk.hold("copy", {
       get tables() {
         return checkpoint.heldTables();
       },
       onShortOfRoom: onLost,
     });
+    // The room now has the budget of this copy.
+    disk.look();
     return checkpoint;
   }
 

@@ -80,6 +80,15 @@ test("Healing slows writes beside a copy only if they would use up its room", ()
   expect(model.copyRoomBytes).toBeGreaterThan(0);
 });
 
+test("Healing measures a copy's room from its first byte, when its budget is known", () => {
+  const model = Object.assign(new Model(), { copyRoomBytes: 9000 * MIB });
+  const sizes = { doneBytes: 0, totalBytes: 0, bytesPerSecond: 0 };
+  model.sender.status = { nodeId: "c", phase: "preparing", heardMsAgo: 0, ...sizes };
+  model.write(MIB);
+  model.copyRoomBytes = 300 * MIB;
+  expect(model.copy(5, 10 * MIB)).not.toContain(true);
+});
+
 test("Healing slows no write for a node that the set does not need", () => {
   const model = Object.assign(new Model(), { members: membersOf("abd") });
   expect(model.copy(100, 20 * MIB)).not.toContain(true);
