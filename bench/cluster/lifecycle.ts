@@ -37,11 +37,12 @@ const PHASE_MS_MAX = 30 * 60_000;
 /** A disk has shrunk when its tables and log have less than this share of the data before the deletion. */
 const SHRUNK_SHARE = 0.75;
 const ROOM_FACTOR = 1.2;
+const PATIENT_FLAGS = ["--cluster-writer-timeout", "5000", "--cluster-quorum-timeout", "60000"];
 
 interface LifecycleFlags extends CommonFlags {
   size?: string;
   copyRate: string;
-  writerTimeout?: string;
+  patient?: true;
 }
 
 interface Phase {
@@ -268,12 +269,10 @@ async function lifecycle(flags: LifecycleFlags): Promise<number> {
       `this needs ${bytesText(neededBytes)} of disk: lower --size, or choose another --dir`,
     );
   const settings = { fsync: "everysec", maxmemory: options.maxmemory } as const;
-  const timeout =
-    flags.writerTimeout === undefined ? [] : ["--cluster-writer-timeout", flags.writerTimeout];
   const group = await DkvGroup.start(workspace, settings, [
     "--cluster-checkpoint-rate",
     options.copyRate,
-    ...timeout,
+    ...(flags.patient ? PATIENT_FLAGS : []),
   ]);
   const run = new Lifecycle(group, keyCount);
   const load = await run.run().finally(() => printPhases(run.phases, dataBytes));
@@ -304,5 +303,5 @@ export const lifecycleCommand = benchmarkCommand("lifecycle", {
   .description("the disks of a replica set through a lost disk, a failover and a large deletion")
   .option("--size <size>", "data on each node (default: 12gb, or 1gb with --quick)")
   .option("--copy-rate <size>", "cluster-checkpoint-rate; 0 is no limit", "0")
-  .option("--writer-timeout <ms>", "cluster-writer-timeout, for a busy machine")
+  .option("--patient", "longer timeouts in the cluster, for a busy machine")
   .action(exitAfter(lifecycle));
