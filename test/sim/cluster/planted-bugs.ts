@@ -43,6 +43,7 @@ export const CLUSTER_BUGS: readonly ClusterBug[] = [
     file: "src/store/upkeep/disk-space.ts",
     correct: `this.#limitLog("nodes", nodesLine, Math.max(fewBytes, lastBytes));`,
     wrong: "",
+    shownBy: /has filled its disk|MISCONF/,
     adjust: withSmallDisks,
   },
   {

@@ -1,6 +1,6 @@
 /**
  * The scenario "disks": a set of three on disks that its data fills by more than half. One node at a time is down, often until
- * more than a disk's size has been written, and may crash again while it heals.
+ * more than the free space has been written, and may crash again while it heals.
  *
  * No write may be refused for lack of space, none may be lost, and the set has to be whole again after each outage.
  */
@@ -17,8 +17,8 @@ const KEYS = 560;
 const HOT_KEYS = 20;
 const HOT_SHARE = 0.9;
 const THINK_MS = 10;
-const OUTAGES = 2;
-const OUTAGE_WRITES_MAX = 1200;
+const FULL_BYTES = 128 * KIB;
+const OUTAGE_WRITES_MAX = 600;
 const POLL_MS = 200;
 /** The other members have no coordinator for so long after the node's return, so it stays a member. */
 const UNLISTED_MS = 6000;
@@ -61,7 +61,8 @@ export class SmallDisks {
 
   async run(): Promise<void> {
     for (let key = 0; key < KEYS; key++) await this.#write(key);
-    for (let outage = 0; outage < OUTAGES; outage++) await this.#outage();
+    await this.#outage(OUTAGE_WRITES_MAX, true);
+    await this.#outage(this.#life.random.below(OUTAGE_WRITES_MAX), false);
     for (const [key, version] of this.#answered) {
       let reply = await this.#ask("GET", `ballast-${key}`);
       while (reply?.outcome !== "done") reply = await this.#ask("GET", `ballast-${key}`);
@@ -71,15 +72,13 @@ export class SmallDisks {
     }
   }
 
-  async #outage(): Promise<void> {
-    const { random } = this.#life;
-    const victim = random.pick(this.#nodes.up);
-    const { process } = victim.life;
-    const staysListed = !victim.member!.isServing && random.chance(0.4);
+  async #outage(writes: number, staysListed: boolean): Promise<void> {
+    const victims = this.#nodes.up.filter(({ member }) => !(staysListed && member!.isServing));
+    const { process } = this.#life.random.pick(victims).life;
     process.crash("kill");
     const cutOff = staysListed ? this.#nodes.up : [];
     for (const { coordinator } of cutOff) coordinator.suspend();
-    for (let left = random.below(OUTAGE_WRITES_MAX); left > 0; left--) await this.#write();
+    for (let left = writes; left > 0; left--) await this.#write();
     process.boot();
     if (staysListed) await sleep(this.#life.clock, UNLISTED_MS);
     for (const { coordinator } of cutOff) coordinator.resume();
@@ -108,6 +107,8 @@ export class SmallDisks {
     const key = wanted ?? random.below(random.chance(HOT_SHARE) ? HOT_KEYS : KEYS);
     for (;;) {
       await sleep(clock, THINK_MS);
+      const full = this.#nodes.processes.find(({ disk }) => disk.freeBytes < FULL_BYTES);
+      if (full !== undefined) throw new Error(`${full.name} has filled its disk`);
       const version = ++this.#version;
       const reply = await this.#ask("SET", `ballast-${key}`, `${version}`.padEnd(VALUE_BYTES, "x"));
       if (reply?.outcome === "unknown") this.#doubtful.add(version);
