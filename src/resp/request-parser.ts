@@ -154,6 +154,11 @@ export class RequestParser {
     return this.#remaining > 0 ? this.#largeBytes : 0;
   }
 
+  /** Whether the arriving request is refused, so that nothing of it is kept. */
+  get isSkipping(): boolean {
+    return this.#refusal !== "";
+  }
+
   /** True while requests lie in the chunk that was fed last, not in a buffer of this parser's. */
   get isBorrowing(): boolean {
     return !this.#owned;

@@ -105,7 +105,7 @@ export class SessionCloser {
     session.isClosing = true;
     session.unblock?.("timeout");
     session.host.account.refuse(session.work);
-    if (session.state === "admission") {
+    if (session.state === "admission" || session.request.count === 0) {
       session.work.abandon();
       session.request = NO_REQUEST;
     }

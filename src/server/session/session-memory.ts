@@ -104,6 +104,7 @@ export class SessionMemory {
   /** Reserves memory for the request that has begun to arrive. Returns a promise if the session has to wait for it. */
   reserveRequest(): Promise<void> | "never" | undefined {
     const { parser, work } = this.#session;
+    if (parser.isSkipping) return void this.endRequest();
     const largeBytes = parser.largeBytes - this.#largeBytes;
     const copiedBytes = this.#missingBytes();
     const bytes = largeBytes + copiedBytes;

@@ -43,7 +43,9 @@ function takeInputBack(session: Session, file: SpillFile): boolean {
     session.state = "upload";
     return true;
   }
-  if (state === "admission") return session.request.count === 0 || takeCommandBack(session);
+  // A command that has blocked may be answered at any time, and must not be parsed again then.
+  if (state === "admission" && session.unblock === undefined)
+    return session.request.count === 0 || takeCommandBack(session);
   if (state === "output" || session.isBlocked) takeRestBack(session);
   return state === "output";
 }

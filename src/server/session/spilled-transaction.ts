@@ -26,21 +26,22 @@ export class SpilledTransaction implements SpilledCommands {
   *spill(): Generator<void> {
     const { transaction, work, memory } = this.#session;
     const unreservedBytes = Math.max(0, transaction!.bytes - work.queuedBytes);
-    let parts: Buffer[] = [];
+    const parts: Buffer[] = [];
     let bytes = 0;
     const write = (): void => {
-      this.spool.push(Buffer.concat(parts));
+      this.spool.push(Buffer.concat(parts.splice(0)));
       while (this.spool.spill());
-      [parts, bytes] = [[], 0];
+      bytes = 0;
     };
     transaction!.spilled = this;
     this.count += transaction!.specs.length;
     for (const [, request] of transaction!.takeQueue().drain()) {
-      for (const part of encodeRequest(request)) {
-        parts.push(part);
-        bytes += part.length;
-        if (bytes >= SPILL_BLOCK_BYTES) yield write();
-      }
+      for (const part of encodeRequest(request))
+        for (let at = 0; at < part.length; at += SPILL_BLOCK_BYTES) {
+          parts.push(part.subarray(at, at + SPILL_BLOCK_BYTES));
+          bytes += parts.at(-1)!.length;
+          if (bytes >= SPILL_BLOCK_BYTES) yield write();
+        }
     }
     write();
     work.spilledBytes += unreservedBytes + memory.endQueue();

@@ -91,3 +91,24 @@ test("a client is disconnected if the disk loses its bytes", () => {
   reader.read(MIB);
   expect([reader.isClosed, reader.session.outbox.sentBytes, spill.usedBytes]).toEqual([true, 0, 0]);
 });
+
+test.each([
+  [30, 500_000],
+  [1, 15_000_000],
+])(
+  "a request that is refused after %d values holds nothing while its rest arrives",
+  (count, bytes) => {
+    const { clients } = setUp();
+    const { account, limits } = clients;
+    Object.assign(limits, { bulkBytesMax: 16 * MIB, bulkError: () => "ERR too long" });
+    const { session } = clients.open();
+    session.onData(Buffer.from("*40\r\n"));
+    for (let i = 0; i < count; i++) {
+      session.onData(Buffer.from(`$${bytes}\r\n`));
+      session.onData(Buffer.alloc(bytes + 2));
+    }
+    session.onData(Buffer.from(`$${17 * MIB}\r\nv`));
+    expect(account.heldBytes).toBe(0);
+    expect(account.tryTake({ kind: "client", heldBytes: 0 }, 16 * MIB)).toBe(true);
+  },
+);
