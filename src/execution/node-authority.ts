@@ -116,7 +116,7 @@ export class NodeAuthority {
    */
   admit(client: Client): Promise<void> | string | undefined {
     if (this.#accepts) return undefined;
-    const { authority, clock, quorumTimeoutMs } = this.#options;
+    const { authority, clock } = this.#options;
     const { admission } = authority;
     if (admission === "accept") {
       this.#accepts = true;
@@ -124,11 +124,23 @@ export class NodeAuthority {
       return undefined;
     }
     if (admission === "not-writer") return NOT_THE_WRITER;
-    const nowMs = clock.monotonicMs();
-    if (client.heldSinceMs === 0) client.heldSinceMs = nowMs;
-    if (nowMs - client.heldSinceMs < quorumTimeoutMs()) return this.#nextPoll();
+    if (client.heldSinceMs === 0) client.heldSinceMs = clock.monotonicMs();
+    if (this.#hasTimeLeft(client)) return this.#hold(client, admission);
     client.heldSinceMs = 0;
     return NO_REPLICAS;
+  }
+
+  #hasTimeLeft({ heldSinceMs }: Client): boolean {
+    const { clock, quorumTimeoutMs } = this.#options;
+    return clock.monotonicMs() - heldSinceMs < quorumTimeoutMs();
+  }
+
+  /** A spilled command is not read back at each poll: it would take memory again, only to wait. */
+  async #hold(client: Client, admission: Admission): Promise<void> {
+    const { authority } = this.#options;
+    const isSpilled = (): boolean => client.request.count === 0 && !client.isClosed;
+    do await this.#nextPoll();
+    while (isSpilled() && authority.admission === admission && this.#hasTimeLeft(client));
   }
 
   #nextPoll(): Promise<void> {

@@ -25,6 +25,7 @@ beforeEach(async () => {
 });
 afterEach(() => {
   client.vanish();
+  cluster.clock.stoppedMs = undefined;
   return cluster.stop();
 });
 
@@ -81,4 +82,23 @@ test("a long queued command is spilled in steps", async () => {
   expect(context.spill.writtenBytes).toBeLessThanOrEqual(SPILL_STEP_BYTES);
   Array.from(steps);
   expect(await client.ask(["EXEC"])).toEqual(["*1\r\n:1"]);
+});
+
+test.each([
+  ["the quorum returns", /^\+OK/],
+  ["its time is up", /^-NOREPLICAS/],
+])("a spilled write stays on the disk until %s", async (end, reply) => {
+  const [{ authority }] = cluster.members;
+  cluster.clock.stop();
+  authority.admission = "no-replicas";
+  flood();
+  const read = spyOn(context.spill, "read");
+  const replies = client.ask(["SET", "key", VALUE]);
+  await untilSpilled();
+  read.mockClear();
+  for (let poll = 0; poll < 5; poll++) await Bun.sleep(10);
+  expect(read).toHaveBeenCalledTimes(0);
+  if (end === "its time is up") cluster.clock.shiftMs += 600_000;
+  else authority.admission = "accept";
+  expect((await replies)[0]).toMatch(reply);
 });

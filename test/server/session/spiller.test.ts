@@ -19,6 +19,7 @@ function setUp() {
       client.session.onData(Buffer.from(`*2\r\n$4\r\nECHO\r\n$${bytes}\r\nv`));
       return client.session;
     },
+    flood: () => clients.account.count(2 * clients.account.poolBytes),
     async pass(ms) {
       for (let left = ms; left > 0; left -= 50) {
         clients.clock.advance(50);
@@ -112,3 +113,70 @@ test.each([
     expect(account.tryTake({ kind: "client", heldBytes: 0 }, 16 * MIB)).toBe(true);
   },
 );
+
+test("the request of a client that has not authenticated gets no room on the disk", () => {
+  const { clients, flood, spill } = setUp();
+  const { session } = clients.open();
+  session.parser.isTrusted = false;
+  flood();
+  session.onData(Buffer.from(`*2\r\n$9000\r\n${"v".repeat(5000)}`));
+  expect([session.state, spill.usedBytes]).toEqual(["input", 0]);
+});
+
+test("the unread lines of a monitor are not spilled", () => {
+  const { clients, flood, spill } = setUp();
+  const { session } = clients.open();
+  session.isMonitor = true;
+  flood();
+  session.sendUnasked(Buffer.alloc(100_000));
+  expect([session.outbox.isBlocked, spill.usedBytes]).toEqual([true, 0]);
+});
+
+test("spilled replies leave before a connection ends at a write in doubt", async () => {
+  const { clients, flood } = setUp();
+  const reader = clients.open();
+  flood();
+  reader.send(["REPLY", "20000"]);
+  reader.session.endAt(reader.session.reply.openHole());
+  await clients.turns(2);
+  reader.read(MIB);
+  expect([reader.isClosed, reader.session.outbox.sentBytes]).toEqual([true, 20_000]);
+});
+
+test("neither new input nor the end of a wait runs a session while it is being spilled", async () => {
+  const { clients } = setUp();
+  const all = [clients.open(), clients.open()];
+  const sent = () => all.map(({ session }) => session.outbox.sentBytes);
+  for (const client of all) client.read(MIB);
+  all[0].send(["HOLD"]);
+  for (const { session } of all) session.memory.isSpilling = true;
+  clients.letGo();
+  all[1].send(["PING"]);
+  await clients.turns(3);
+  const sentMeanwhile = sent();
+  for (const { session } of all) {
+    session.memory.isSpilling = false;
+    session.settle();
+  }
+  await clients.turns(5);
+  expect([...sentMeanwhile, ...sent()]).toEqual([0, 0, 5, 5]);
+});
+
+test("a command with prepared results stays in memory during a short wait for admission", () => {
+  const { clients, flood, spill } = setUp();
+  const client = clients.open();
+  const { session } = client;
+  client.send(["HOLD", "0", "v".repeat(5000)]);
+  session.state = "admission";
+  session.work.results.push({ call: 0, kind: "any", value: undefined });
+  flood();
+  session.settle();
+  expect([session.request.count, spill.usedBytes]).toEqual([3, 0]);
+});
+
+test("a client that leaves in the middle of a request does not wait for its memory", () => {
+  const { begin, clients } = setUp();
+  const [, waiting] = [begin(9 * MIB), begin(9 * MIB)];
+  waiting.closer.onEnd();
+  expect([waiting.isClosed, clients.account.waitingCount]).toEqual([true, 0]);
+});

@@ -79,3 +79,15 @@ test.each([
   pass(1);
   expect([first.isClosed, next.isClosed]).toEqual([true, false]);
 });
+
+test("StalledClients refuses no command of a feed, however long it waits for memory", () => {
+  const { clients } = setUp();
+  const { account, clock, sessions } = clients;
+  account.clock = clock;
+  const all = Array.from({ length: 3 }, () => clients.open().session);
+  for (const session of all) session.onData(Buffer.from(`*1\r\n$${account.portionBytes}\r\nv`));
+  Object.defineProperty(all[2], "isFeed", { value: true });
+  clock.advance(2000);
+  new StalledClients(account).check(sessions, 0, 1000);
+  expect(all.map(({ work }) => account.isWaiting(work))).toEqual([false, false, true]);
+});
