@@ -11,8 +11,7 @@ import {
 } from "../expressions/row-values.ts";
 import type { SearchArguments } from "../plans/search-arguments.ts";
 import { BestRows, compareValues, type RowOrder } from "../query/best-rows.ts";
-import type { QueryMemory } from "../query/query-memory.ts";
-import { bytesOfValue } from "../query/query-memory.ts";
+import { bytesOfValue, type QueryMemory } from "../query/query-memory.ts";
 
 /** An array of numbers may have as much room again. */
 const ASCENDING: RowOrder<number> = {
