@@ -8,9 +8,9 @@ import { countOf, countText } from "../ui/figures.ts";
 import { Badge, Button, Card, Empty, Notice, Table } from "../ui/parts.tsx";
 import {
   type AskedQuery,
-  type FoundDocument,
   type ListedIndex,
   loadDocuments,
+  type MatchedDocument,
   PAGE_ROWS,
 } from "./search-calls.ts";
 
@@ -25,7 +25,7 @@ function cellText(value: ConsoleReply | undefined): string {
   );
 }
 
-export function KeyLink({ name }: { readonly name: FoundDocument["key"] }) {
+export function KeyLink({ name }: { readonly name: MatchedDocument["key"] }) {
   if (typeof name !== "string") return <>{cellText(name)}</>;
   return (
     <a href={hashOfLocation({ database: 0, match: "", type: undefined, key: name })}>
@@ -36,7 +36,7 @@ export function KeyLink({ name }: { readonly name: FoundDocument["key"] }) {
 
 interface DocumentsProps {
   readonly fields: ListedIndex["fields"];
-  readonly documents: readonly FoundDocument[];
+  readonly documents: readonly MatchedDocument[];
 }
 
 function Documents({ fields, documents }: DocumentsProps) {

@@ -29,7 +29,7 @@ export interface AskedQuery {
   readonly offset: number;
 }
 
-export interface FoundDocument {
+export interface MatchedDocument {
   readonly key: string | CutString;
   readonly values: ReadonlyMap<string, ConsoleReply>;
 }
@@ -81,7 +81,7 @@ export async function loadDocuments(
   columns: readonly string[],
   { text, sortField, isDescending, offset }: AskedQuery,
   signal: AbortSignal,
-): Promise<{ total: number; documents: FoundDocument[] }> {
+): Promise<{ total: number; documents: MatchedDocument[] }> {
   const command = [
     ...["FT.SEARCH", index, text, "DIALECT", "2", "LIMIT", `${offset}`, `${PAGE_ROWS}`],
     ...["RETURN", `${columns.length}`, ...columns.map((name) => `@${name}`)],
