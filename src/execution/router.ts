@@ -33,8 +33,8 @@ export type Route =
 export interface Router {
   /** Decides where the client's current request runs; undefined: here. The route is valid until the next call. */
   route(client: Client, spec: CommandSpec): Route | undefined;
-  /** Returns a promise if the client's long write has to wait before it is forwarded (routing/backpressure/forward-window.ts). */
-  awaitWindow(client: Client, setId: string): Promise<void> | undefined;
+  /** Returns a promise if the client's long write has to wait before it is forwarded, or its error (routing/backpressure/forward-window.ts). */
+  awaitWindow(client: Client, setId: string): Promise<void> | string | undefined;
   /** Replies with the answer of another node that the current request has waited for (RoutingView.answer). */
   giveAnswer(client: Client): void;
   /** Ends the client's watches at another node. */

@@ -210,7 +210,7 @@ export class ClusterRouter implements Router {
     this.#config = parts.config;
     this.#clock = parts.clock;
     this.#users = parts.users;
-    this.#windows = new ForwardWindows(parts.account);
+    this.#windows = new ForwardWindows(parts.account, parts.clock);
     this.#slotHash = parts.config.get("cluster-slot-hash");
     this.#texts = new ScriptTexts(parts.scripts, parts.node.topology);
     const { clock, config, node, executeHere } = parts;
@@ -229,6 +229,7 @@ export class ClusterRouter implements Router {
       forwarder,
       users: parts.users,
       endsInDoubt: (client) => endsInDoubt(config, node.topology, client),
+      onNoWriter: (setId, waitedMs) => this.#windows.refuse(setId, waitedMs),
     });
     this.#shortRoute = new ShortRoute(this.forwarding);
     this.waits = new RemoteWaits({
@@ -586,7 +587,7 @@ export class ClusterRouter implements Router {
     return { kind: "settle", setId: set?.id, settle };
   }
 
-  awaitWindow(client: RoutedClient, setId: string): Promise<void> | undefined {
+  awaitWindow(client: RoutedClient, setId: string): Promise<void> | string | undefined {
     return this.#windows.enter(client, setId);
   }
 

@@ -58,6 +58,7 @@ import { isInDoubt, UNKNOWN_REPLY } from "./write-in-doubt.ts";
 /** Attempts for a refused unit. The wait for another owner doubles each time; all waits together take 3 s. */
 const ATTEMPTS_MAX = 6;
 const FIRST_WAIT_MS = 50;
+const ALL_WAITS_MS = FIRST_WAIT_MS * (2 ** ATTEMPTS_MAX - 1);
 
 const UNWATCH = encodeWords("UNWATCH");
 
@@ -137,6 +138,8 @@ export interface ForwardingParts {
   readonly users: Pick<Users, "named" | "lease">;
   /** Whether a write in doubt ends the client's connection (write-in-doubt.ts). */
   endsInDoubt(client: RoutedClient): boolean;
+  /** Called when all attempts to reach the writer of a set have failed. */
+  onNoWriter(setId: string, waitedMs: number): void;
 }
 
 export class Forwarding implements UnitListener {
@@ -489,6 +492,8 @@ export class Forwarding implements UnitListener {
     const { clock, topology } = this.#parts;
     const waitMs = FIRST_WAIT_MS * 2 ** lane.attempts;
     lane.attempts++;
+    if (lane.attempts > ATTEMPTS_MAX && lane.owner !== undefined)
+      this.#parts.onNoWriter(lane.owner.id, ALL_WAITS_MS);
     if (lane.attempts > ATTEMPTS_MAX || lane.client.isClosed || this.#isStopped) {
       this.#giveUp(lane);
       return;

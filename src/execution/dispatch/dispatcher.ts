@@ -435,6 +435,7 @@ export class Dispatcher {
         // All nodes are paused. At the writer the command would be given up after some time, as a write in doubt.
         const paused = isPlain ? this.#pause(client, spec) : undefined;
         const held = paused ?? this.#awaitWindow(client, spec, route.setId);
+        if (typeof held === "string") return this.#redirect(client, spec, held);
         if (held !== undefined) return awaitAdmission(client, held);
         if (client.tracker !== undefined) this.#server.tracking.stageForwardedRead(client, spec);
         const wait = isPlain ? this.#settleCounted(client, spec, route) : route.settle();
@@ -448,7 +449,7 @@ export class Dispatcher {
     client: RunningClient,
     spec: CommandSpec,
     setId?: string,
-  ): Promise<void> | undefined {
+  ): Promise<void> | string | undefined {
     const isLong = client.work.heldBytes > 0 && setId !== undefined && mayWrite(client, spec);
     return isLong ? this.#router!.awaitWindow(client, setId) : undefined;
   }

@@ -2,11 +2,13 @@
  * Bounds the memory of the long writes that one replica set has not answered. Such a write cannot be spilled, since it may have to
  * be sent again, and its owner may be paused. Further ones wait here in order, before they have begun, and can be spilled.
  */
+import type { Clock } from "../../base/clock.ts";
 import type { MemoryAccount } from "../../base/memory/memory-account.ts";
 import type { RoutedClient } from "../client-routing.ts";
 
 /** Of the account's pool. A single write may be longer. */
 const WINDOW_SHARE = 0.5;
+const NO_WRITER = "TRYAGAIN The replica set has no writer at the moment";
 
 interface SetWindow {
   bytes: number;
@@ -16,26 +18,36 @@ interface SetWindow {
 interface Place extends PromiseWithResolvers<void> {
   readonly window: SetWindow;
   readonly bytes: number;
+  readonly sinceMs: number;
+  isRefused?: true;
 }
 
 export class ForwardWindows {
   readonly #account: Pick<MemoryAccount, "poolBytes">;
+  readonly #clock: Pick<Clock, "monotonicMs">;
   readonly #windows = new Map<string, SetWindow>();
   /** A client has one long write at a time. */
   readonly #places = new Map<RoutedClient, Place>();
 
-  constructor(account: Pick<MemoryAccount, "poolBytes">) {
+  constructor(account: Pick<MemoryAccount, "poolBytes">, clock: Pick<Clock, "monotonicMs">) {
+    this.#clock = clock;
     this.#account = account;
   }
 
-  /** Returns a promise if the client's current command has to wait before it is forwarded. */
-  enter(client: RoutedClient, setId: string): Promise<void> | undefined {
-    if (this.#places.has(client)) return undefined;
+  /** Returns a promise if the client's current command has to wait before it is forwarded, or the error that ends its wait. */
+  enter(client: RoutedClient, setId: string): Promise<void> | string | undefined {
+    const known = this.#places.get(client);
+    if (known !== undefined) return known.isRefused && NO_WRITER;
     // Earlier commands may be deferred until the client reads.
     const [earlier] = client.routing?.lanes.values() ?? [];
     if (earlier !== undefined) return earlier.ended();
     const window = this.#windows.get(setId) ?? { bytes: 0, queue: new Set() };
-    const place = { ...Promise.withResolvers<void>(), window, bytes: client.work.heldBytes };
+    const place = {
+      ...Promise.withResolvers<void>(),
+      window,
+      bytes: client.work.heldBytes,
+      sinceMs: this.#clock.monotonicMs(),
+    };
     this.#windows.set(setId, window);
     this.#places.set(client, place);
     window.queue.add(place);
@@ -48,7 +60,18 @@ export class ForwardWindows {
     return window.queue.has(place) ? place.promise : undefined;
   }
 
+  /** Called when a command has found no writer for `waitedMs`. Writes that have waited as long fail with it, not each in its turn. */
+  refuse(setId: string, waitedMs: number): void {
+    for (const place of this.#windows.get(setId)?.queue ?? []) {
+      if (this.#clock.monotonicMs() - place.sinceMs < waitedMs) return;
+      place.window.queue.delete(place);
+      place.isRefused = true;
+      place.resolve();
+    }
+  }
+
   #leave(place: Place): void {
+    if (place.isRefused) return;
     const { window } = place;
     if (!window.queue.delete(place)) window.bytes -= place.bytes;
     place.resolve();

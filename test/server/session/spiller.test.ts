@@ -3,6 +3,7 @@ import { expect, spyOn, test } from "bun:test";
 import { DiskError } from "../../../src/base/errors.ts";
 import { FakeClients } from "../../support/fake-clients.ts";
 import { memorySpill } from "../../support/memory-spill.ts";
+import { takeMemory } from "../../support/taken-memory.ts";
 
 const MIB = 1 << 20;
 
@@ -179,4 +180,17 @@ test("a client that leaves in the middle of a request does not wait for its memo
   const [, waiting] = [begin(9 * MIB), begin(9 * MIB)];
   waiting.closer.onEnd();
   expect([waiting.isClosed, clients.account.waitingCount]).toEqual([true, 0]);
+});
+
+test("a command that was spilled before gets time at its next wait, even in a crowd", async () => {
+  const { begin, pass, clients } = setUp();
+  const slow = begin(4 * MIB);
+  takeMemory(clients.account);
+  begin(9 * MIB);
+  await pass(250);
+  const fresh = begin(2 * MIB);
+  const { session } = clients.open();
+  session.memory.wasSpilled = true;
+  session.onData(Buffer.from(`*1\r\n$${2 * MIB}\r\nv`));
+  expect([slow.state, fresh.state, session.state]).toEqual(["upload", "upload", "input"]);
 });
