@@ -1,6 +1,7 @@
 /** All that queries derive from one index, and the notes that its writes leave there. An index without queries has none of it. */
 import type { IndexField } from "../index/catalog.ts";
 import {
+  type DocumentHead,
   LONG_SORT_VALUE,
   NO_SORT_VALUE,
   peakFrequencyOf,
@@ -140,8 +141,15 @@ export class IndexCaches implements IndexWatcher {
     return column;
   }
 
-  #sortValueOf(document: number, field: IndexField): string {
+  /** Remembers the key, too: that saves a second pass over the heads. */
+  #headOf(document: number): DocumentHead | undefined {
     const head = this.#index.headOf(document);
+    this.keys.known.put(document, head?.key ?? "");
+    return head;
+  }
+
+  #sortValueOf(document: number, field: IndexField): string {
+    const head = this.#headOf(document);
     if (head === undefined || head.digest === "") return NO_SORT_VALUE;
     const value = head.sortValues[field.number] ?? LONG_SORT_VALUE;
     if (value !== LONG_SORT_VALUE) return value;
@@ -153,7 +161,7 @@ export class IndexCaches implements IndexWatcher {
   #postedNumberOf(document: number, field: IndexField): number {
     const index = this.#index;
     if (!index.definition.isJson)
-      return numberOfSortValue(index.headOf(document)?.sortValues[field.number] ?? NO_SORT_VALUE);
+      return numberOfSortValue(this.#headOf(document)?.sortValues[field.number] ?? NO_SORT_VALUE);
     const terms = [...index.termsOf(document, field.number).keys()].filter(
       (term) => term[0] === TermKind.NUMBER,
     );

@@ -5,7 +5,7 @@ import { CHUNK_DOCUMENTS, CHUNK_SHIFT, type Column, NumberColumn } from "./colum
 /** One step reads so many values from the trees. */
 export const STEP_READS = 64;
 /** The rest of a chunk is read in the background once queries have needed so many of its values. */
-const WANTED_MIN = 4;
+const WANTED_MIN = 16;
 const WARM_SHARE = 0.9;
 
 export class ReadColumn<Value, Known extends Column<Value>> {
@@ -33,7 +33,7 @@ export class ReadColumn<Value, Known extends Column<Value>> {
     if (known !== undefined) return known;
     const value = this.#load(document);
     const chunk = document >>> CHUNK_SHIFT;
-    if (this.known.knownIn(chunk) === WANTED_MIN) this.fillLater(chunk);
+    if (this.known.knownIn(chunk) % WANTED_MIN === 0) this.fillLater(chunk);
     return value;
   }
 
