@@ -105,7 +105,7 @@ class VectorRun {
   async large(server: VectorServer): Promise<void> {
     const embeddings = this.#embeddings;
     const documents = ascending(10 * this.#count);
-    const queries = embeddings.queries.filter((_, index) => index % 10 === 0);
+    const { queries } = embeddings;
     await server.write(documents, embeddings);
     await server.rest();
     const probed = async (
@@ -129,9 +129,8 @@ class VectorRun {
       await server.search(queries, "*"),
       embeddings.neighboursOf(queries, documents),
     );
-    const cell = await probed("queries", embeddings.queries.length, () =>
-      server.search(embeddings.queries, "*"),
-    );
+    const cell = await probed("queries", queries.length, () => server.search(queries, "*"));
+    this.#requireRecall(cell.name, recall);
     this.#note({ ...cell, recall });
     const peakBytes = peakResidentBytes(server.process.pid);
     this.budgets.push(
@@ -161,7 +160,7 @@ class VectorRun {
   async #query(server: VectorServer, name: string, truth: number[][], filter = "*"): Promise<Cell> {
     const search = () => server.search(this.#embeddings.queries, filter);
     const recall = recallOf(await search(), truth);
-    this.budgets.push({ ...atMost(`${name}: recall`, recall, RECALL_MIN), relation: ">=" });
+    this.#requireRecall(name, recall);
     return this.#note({ name, recall, micros: await server.microsOf(truth.length, search) });
   }
 
@@ -182,6 +181,10 @@ class VectorRun {
     this.progress.show(`${cell.name}: ${cell.micros.toFixed(0)} µs`);
     this.cells.push(cell);
     return cell;
+  }
+
+  #requireRecall(name: string, recall: number): void {
+    this.budgets.push({ ...atMost(`${name}: recall`, recall, RECALL_MIN), relation: ">=" });
   }
 
   #limit({ name, micros }: Cell, microsMax: number): void {

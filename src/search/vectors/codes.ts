@@ -137,7 +137,7 @@ export class Estimator {
     const tableBytes = this.#query.length;
     floats[(TERMS + LIMIT_AT) >> 2] = limit;
     for (let first = 0; first < count; first += Block.ENTRIES) {
-      const block = at + first * this.#codeBytes;
+      const block = (at + first * this.#codeBytes) | 0;
       for (
         let bits = estimate(BOUNDS, block, TABLES, tableBytes, TERMS);
         bits !== 0;
@@ -151,7 +151,7 @@ export class Estimator {
   }
 
   /** Returns the number of codes whose id has a bit in `bitmap`. */
-  countIn({ at, count }: LoadedCodes, bitmap: Uint32Array): number {
+  countIn({ at, count }: LoadedCodes, bitmap: Int32Array): number {
     const { words } = this.#kernels;
     let sum = 0;
     for (let first = 0; first < count; first += Block.ENTRIES) {

@@ -56,7 +56,7 @@ class Cells<Part extends LoadedPart> {
       const cell = slab.numbers.indexOf(0);
       slab.numbers[cell] = number;
       if (!slab.numbers.includes(0, cell)) this.#withRoom.delete(slab);
-      part.at = slab.at + cell * this.#cellBytes;
+      part.at = (slab.at + cell * this.#cellBytes) | 0;
       this.parts.set(number, part);
     }
     copyBytes(bytes, start, bytes.length, kernels().bytes, part.at);

@@ -81,7 +81,7 @@ export class Sketches {
   readonly #addresses: number[] = [];
 
   constructor(spec: VectorSpec, slabs: Slabs) {
-    this.rowBytes = LEVELS_AT + widthOf(spec);
+    this.rowBytes = (LEVELS_AT + widthOf(spec)) | 0;
     this.#spec = spec;
     this.#slabs = slabs;
     this.#slabRows = Math.floor(SLAB_BYTES / this.rowBytes);
@@ -91,7 +91,7 @@ export class Sketches {
   rowOf(document: number): number {
     const slab = (document / this.#slabRows) | 0;
     const at = slab < this.#addresses.length ? this.#addresses[slab]! : 0;
-    return at === 0 ? 0 : at + (document - slab * this.#slabRows) * this.rowBytes;
+    return at === 0 ? 0 : (at + (document - slab * this.#slabRows) * this.rowBytes) | 0;
   }
 
   /** Gives the document a row. Returns false if there is no memory for it. REQUIRES: it has none. */

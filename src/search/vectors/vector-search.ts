@@ -54,6 +54,9 @@ export interface FieldData {
 const VECTORS_PER_LIST = 4;
 /** A search of n documents sees the codes of this × √n full lists. `bench vectors` shows the recall. */
 const EFFORT = 0.28;
+/** Beyond so many documents, equal recall needs an equal share of the codes. The factor that this takes is bounded. */
+const LARGE_COUNT = 100_000;
+const LARGE_FACTOR_MAX = 3.3;
 const CODES_PER_HIT = 16;
 const DEFAULT_EF = 10;
 const CANDIDATES_MAX = 8192;
@@ -85,6 +88,9 @@ export class VectorSearch {
   readonly #query: VectorQuery;
   readonly #distances: Distances;
   readonly #bounds: SketchBounds;
+  readonly #effort: number;
+  /** Signed, so that the compiler keeps each word an integer. */
+  readonly #allowed: Int32Array;
   readonly #plan: Plan;
   #task: IteratorResult<Task>;
   /** The nearest documents so far. Keys are negated distances, so the top is the farthest. */
@@ -103,6 +109,10 @@ export class VectorSearch {
     this.#query = { ...query, query: copyOf(query.query) };
     this.#distances = new Distances(field.spec, this.#query.query);
     this.#bounds = new SketchBounds(field.spec, this.#query.query);
+    const { buffer, byteOffset, length } = query.allowed;
+    this.#allowed = new Int32Array(buffer, byteOffset, length);
+    const growth = Math.sqrt(query.allowedCount / LARGE_COUNT);
+    this.#effort = EFFORT * Math.min(LARGE_FACTOR_MAX, Math.max(1, growth));
     this.#distanceMax = query.radius ?? Number.POSITIVE_INFINITY;
     this.#plan = this.#run();
     this.#task = this.#plan.next();
@@ -141,7 +151,7 @@ export class VectorSearch {
 
   #exactScan(): Task {
     const { parts, vectors } = this.#field;
-    const { allowed } = this.#query;
+    const allowed = this.#allowed;
     const { slotCount } = vectors;
     let first = 0;
     return () => {
@@ -149,7 +159,7 @@ export class VectorSearch {
         if (parts.isStepOver) return false;
         if (this.#candidates.size > SKETCHED_CANDIDATES_MAX && !this.#measureCandidates())
           return false;
-        const rest = allowed[first >>> 5]! >>> (first & 31);
+        const rest = allowed[first >>> 5]! >> (first & 31);
         if (rest << (32 - slotCount) !== 0) this.#offerPage(first);
         first = rest === 0 ? (first | 31) + 1 : first + slotCount;
       }
@@ -203,6 +213,7 @@ export class VectorSearch {
     const nearest = yield* resultOf(() => new NearestLists(pages, point, spec.metric));
     const excludedCount = (yield* resultOf(() => vectors.extent)) - this.#query.allowedCount;
     this.#isFiltered = excludedCount > IGNORED_SHARE * this.#codesWanted(lengthMax);
+    let sizeMax = 0;
     while (this.#seenCount < this.#codesWanted(lengthMax)) {
       const list = yield* resultOf(() => nearest.next());
       if (list === undefined) break;
@@ -210,10 +221,13 @@ export class VectorSearch {
       const seenMax = this.#seenCount + lengthMax;
       yield this.#listScan(pages, list, estimator);
       this.#seenCount = Math.min(this.#seenCount, seenMax);
-      // The first hits give a distance that excludes most further codes.
-      if (this.#best.size < this.#query.count)
-        yield () => this.#measureCandidates(this.#query.count);
-      if (this.#candidates.size > CANDIDATES_MAX / 2) yield () => this.#measureCandidates();
+      // The first hits give a distance that excludes most further codes. The best candidates lower it from time to time.
+      const { size } = this.#candidates;
+      if (size > CANDIDATES_MAX / 2) yield () => this.#measureCandidates();
+      else if (this.#best.size < this.#query.count || size > sizeMax) {
+        yield () => this.#measureCandidates(Math.max(0, size - this.#query.count));
+        sizeMax = 2 * this.#candidates.size + CODES_PER_HIT * this.#query.count;
+      }
     }
     // A sweep may have moved documents out of a list before the scan came to it.
     const moved = journal.since(position);
@@ -227,7 +241,7 @@ export class VectorSearch {
     const { allowedCount, efRuntime = DEFAULT_EF } = this.#query;
     const hitCount = this.#best.size;
     const breadth = Math.max(1, efRuntime / DEFAULT_EF, Math.sqrt(hitCount / DEFAULT_EF));
-    return EFFORT * lengthMax * Math.sqrt(breadth * allowedCount) + CODES_PER_HIT * hitCount;
+    return this.#effort * lengthMax * Math.sqrt(breadth * allowedCount) + CODES_PER_HIT * hitCount;
   }
 
   #listScan(pages: ListCache, list: number, estimator: Estimator): Task {
@@ -244,9 +258,7 @@ export class VectorSearch {
         page = pages.pageBefore(page)
       ) {
         estimator.scan(page, this.#distanceMax, this.#offer);
-        this.#seenCount += this.#isFiltered
-          ? estimator.countIn(page, this.#query.allowed)
-          : page.count;
+        this.#seenCount += this.#isFiltered ? estimator.countIn(page, this.#allowed) : page.count;
         nextPage = page.previous;
         if (this.#field.parts.isStepOver) return nextPage === 0;
       }
@@ -258,12 +270,12 @@ export class VectorSearch {
     if (this.#isAllowed(document)) this.#candidates.push(bound, document);
   };
 
-  /** Measures the most promising candidates, until there are `enough` hits. Returns false if it needs another step. */
-  #measureCandidates(enough = Number.POSITIVE_INFINITY): boolean {
+  /** Measures the most promising candidates, until `keptCount` are left. Returns false if it needs another step. */
+  #measureCandidates(keptCount = 0): boolean {
     const { parts } = this.#field;
     const candidates = this.#candidates;
     while (candidates.size > 0 && candidates.topKey <= this.#distanceMax) {
-      if (this.#best.size >= enough) return true;
+      if (candidates.size <= keptCount) return true;
       if (parts.isStepOver) return false;
       this.#measurePage(candidates.topId);
       candidates.pop();
@@ -294,7 +306,7 @@ export class VectorSearch {
   }
 
   #isAllowed(document: number): boolean {
-    const { allowed } = this.#query;
+    const allowed = this.#allowed;
     return (
       document >>> 5 < allowed.length && (allowed[document >>> 5]! & (1 << (document & 31))) !== 0
     );
