@@ -13,7 +13,12 @@
  * Hot: `next` runs once per command; it allocates nothing and throws nothing.
  */
 
-import { freeBuffer, moveBytes, type SlabPool } from "../base/memory/slab-pool.ts";
+import {
+  freeBuffer,
+  moveBytes,
+  OLD_FREED_BYTES_MIN,
+  type SlabPool,
+} from "../base/memory/slab-pool.ts";
 import { splitInline } from "./inline.ts";
 import { LARGE_ARGUMENT_BYTES, LargeArgument, Request } from "./request.ts";
 import { RequestEnd } from "./request-end.ts";
@@ -619,7 +624,7 @@ export class RequestParser {
   /** Copies the incomplete request's bytes, so that the chunk they came in can be let go. */
   #suspend(request: Request): ParseStatus {
     if (this.#position === this.#end && this.#remaining < 0) {
-      if (this.#owned) freeBuffer(this.#bytes);
+      if (this.#owned) freeBuffer(this.#bytes, OLD_FREED_BYTES_MIN);
       this.#bytes = NO_BYTES;
       this.#spare = NO_BYTES;
       this.#position = 0;
@@ -667,7 +672,7 @@ export class RequestParser {
       if (this.#owned && this.#remaining >= 0) {
         // In the middle of a request no other code uses its copy.
         moveBytes(this.#bytes, this.#requestStart, this.#end, grown);
-        freeBuffer(this.#bytes);
+        freeBuffer(this.#bytes, OLD_FREED_BYTES_MIN);
       } else this.#bytes.copy(grown, 0, this.#requestStart, this.#end);
       this.#position -= this.#requestStart;
       this.#end -= this.#requestStart;

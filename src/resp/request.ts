@@ -11,7 +11,8 @@ import { freeBuffer, SlabPool, SlabWriter } from "../base/memory/slab-pool.ts";
 export const LARGE_ARGUMENT_BYTES = 1 << 20;
 
 const HEAD_BYTES_MAX = 32 * 1024;
-const ARGUMENTS_INITIAL = 64;
+const ARGUMENTS_INITIAL = 16;
+const ARGUMENTS_UNCOUNTED = 64;
 const ARGUMENTS_KEPT_MAX = 4096;
 const NO_BYTES = Buffer.alloc(0);
 
@@ -99,7 +100,7 @@ export class Request {
   /** What the offsets of many arguments take. */
   get offsetBytes(): number {
     const { length } = this.starts;
-    return length > ARGUMENTS_INITIAL ? 2 * Int32Array.BYTES_PER_ELEMENT * length : 0;
+    return length > ARGUMENTS_UNCOUNTED ? 2 * Int32Array.BYTES_PER_ELEMENT * length : 0;
   }
 
   /** Bytes of argument `index`. */

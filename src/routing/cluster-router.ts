@@ -224,6 +224,7 @@ export class ClusterRouter implements Router {
     };
     this.forwarder = forwarder;
     this.forwarding = new Forwarding({
+      account: parts.account,
       clock,
       topology: node.topology,
       forwarder,

@@ -132,6 +132,7 @@ class Unwatch implements ForwardUnit {
 }
 
 export interface ForwardingParts {
+  readonly account: { readonly isTight: boolean };
   readonly clock: Clock;
   readonly topology: CurrentTopology;
   readonly forwarder: Forwarder;
@@ -451,7 +452,7 @@ export class Forwarding implements UnitListener {
     if (lane.isFirstOfTurn) routing.turnsInFlight--;
     if (routing.lanes.size === 0) {
       this.#waitingCount--;
-      routing.requests.clear();
+      routing.requests.clear(!this.#parts.account.isTight);
       routing.deferral = undefined;
     }
     lane.end();

@@ -375,8 +375,8 @@ const BUCKET_MASK = 63;
 /** Lanes by slot. A Map would be rebuilt all the time, since most lanes last for one command (bench forward). */
 export class Lanes {
   size = 0;
-  /** Empty until the first lane. */
-  #buckets: (Lane | undefined)[] = [];
+  /** A plain cluster needs only the first. */
+  readonly #buckets: (Lane | undefined)[] = [];
 
   get(slot: number): Lane | undefined {
     if (this.size === 0) return undefined;
@@ -386,7 +386,7 @@ export class Lanes {
   }
 
   add(lane: Lane): void {
-    if (this.#buckets.length === 0) this.#buckets = new Array(BUCKET_MASK + 1).fill(undefined);
+    while (this.#buckets.length <= (lane.slot & BUCKET_MASK)) this.#buckets.push(undefined);
     lane.next = this.#buckets[lane.slot & BUCKET_MASK];
     this.#buckets[lane.slot & BUCKET_MASK] = lane;
     this.size++;

@@ -486,7 +486,7 @@ export class Outbox {
     // The write may have closed the connection.
     if (this.#isCleared) return;
     dropPieces(pieces, 0, 1);
-    if (pieces.length === this.reply.openHoles) this.#arrived?.clear();
+    if (pieces.length === this.reply.openHoles) this.#arrived?.clear(!this.#account.isTight);
   }
 
   #count(written: number): void {

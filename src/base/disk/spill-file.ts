@@ -2,6 +2,7 @@
  * Blocks on the disk for bytes that wait for a client (spool.ts). Their files have no names, are never synced, and are closed
  * once they are empty. All bytes are encrypted with a key that only this process has, since they may have come by TLS.
  */
+
 import { createCipheriv } from "node:crypto";
 import { DiskError } from "../errors.ts";
 import { notePassing } from "../memory/passing-buffer.ts";
@@ -90,7 +91,7 @@ export class SpillFile {
       extent.file.write(sealed, index * SPILL_BLOCK_BYTES + end);
       block.end += sealed.length;
     });
-    freeBuffer(sealed);
+    freeBuffer(sealed, 0);
     this.writtenBytes += block.end - end;
     return block.end - end;
   }
@@ -129,8 +130,11 @@ export class SpillFile {
     counter.writeUInt32BE(Math.floor(at / CIPHER_BLOCK_BYTES), 12);
     const cipher = createCipheriv("aes-256-ctr", this.#parts.key, counter);
     cipher.update(counter.subarray(0, at % CIPHER_BLOCK_BYTES));
+    const result = cipher.update(bytes);
+    // Frees the state of the cipher.
+    cipher.final();
     notePassing(bytes.length);
-    return cipher.update(bytes);
+    return result;
   }
 
   #attempt<T>(action: () => T): T | undefined {

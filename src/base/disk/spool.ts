@@ -1,6 +1,6 @@
 /** A queue of bytes. They are in memory until spill() moves them to the disk. It owns the buffers that it gets. */
 import { releasePages } from "../memory/memory-pages.ts";
-import { freeBuffer } from "../memory/slab-pool.ts";
+import { freeBuffer, OLD_FREED_BYTES_MIN } from "../memory/slab-pool.ts";
 import { SPILL_BLOCK_BYTES, type SpillBlock, type SpillFile } from "./spill-file.ts";
 
 /** Memory of a buffer besides its bytes. */
@@ -55,14 +55,13 @@ export class Spool {
       : this.#file!.read(entry, from, count);
   }
 
-  /** Removes the first bytes, and gives them to the caller. May throw a DiskError. REQUIRES: length > 0. */
+  /** Removes the first bytes, and gives them to the caller: a whole buffer or a copy. May throw a DiskError. REQUIRES: length > 0. */
   shift(bytesMax?: number): Buffer {
     const first = this.#entries[0]!;
     const bytes = this.peek(0, bytesMax);
-    // A view would keep all of a long buffer alive.
-    const isView = isResident(first) && 2 * bytes.length < first.buffer.byteLength;
     this.drop(bytes.length);
-    return isView ? Buffer.from(bytes) : bytes;
+    if (!isResident(first)) return bytes;
+    return bytes.length === first.buffer.byteLength ? first : Buffer.from(bytes);
   }
 
   /** Removes the first `count` bytes. REQUIRES: peek(0) has returned that many. */
@@ -81,7 +80,7 @@ export class Spool {
     this.#dropAt(entries.indexOf(entry, this.#spilledCount), written);
     if (written < step.length) return false;
     releasePages(step);
-    freeBuffer(step);
+    freeBuffer(step, OLD_FREED_BYTES_MIN);
     return true;
   }
 

@@ -50,10 +50,10 @@ export class ByteChunks {
   }
 
   /** REQUIRES: no string is in use any more. */
-  clear(): void {
+  clear(mayKeep = true): void {
     this.#lastBytes = this.#earlierBytes + this.#used;
     this.#earlierBytes = this.#used = 0;
-    if (this.chunk.length <= this.#keptBytesMax) return;
+    if (mayKeep && this.chunk.length <= this.#keptBytesMax) return;
     if (this.chunk.length > this.#chunkBytesMax) freeBuffer(this.chunk);
     this.#use(NO_BYTES);
   }

@@ -27,6 +27,8 @@ export const LOOSE_BYTES_MAX = MIB;
 export const SCARCE_BYTES_MAX = 16 * 1024;
 /** Bytes taken at a time for a request that grows beyond a portion. */
 const STEP_BYTES = MIB;
+/** Thousands may wait, so only review() looks at all claims. */
+const PASSED_CLAIMS_MAX = 32;
 /** An overdraft of this age is overdue: its holder may wait for anything. */
 const OVERDUE_MS = 2000;
 
@@ -70,13 +72,14 @@ export class MemoryAccount {
   /** Whether the loose bytes exceed half of the pool, and all of it. Hot. */
   isScarce = false;
   isFlooded = false;
+  /** Whether little is free, and the log has given all that it can. Idle connections then keep no buffers. */
+  isTight = false;
   /** Whether the process is near its limit although caches and log have given all that they can. */
   isExhausted = false;
   /** The number of waits that have got their memory, their time, the longest of them, and the number of those refused. */
   readonly waits = { count: 0, totalMs: 0, longestMs: 0, refusedCount: 0 };
   onWaited: ((ms: number) => void) | undefined = undefined;
   #limitBytes = 0;
-  #isTight = false;
   /** The bytes that may be overdrawn before caches have to make room. */
   #headroomBytes = Number.POSITIVE_INFINITY;
   #heldBytes = 0;
@@ -85,7 +88,7 @@ export class MemoryAccount {
   readonly #tickets = new Map<MemoryHolder, number>();
   #lastTicket = 0;
   /** By ticket. */
-  #claims: Claim[] = [];
+  readonly #queues: Record<HolderKind, Claim[]> = { client: [], peer: [], reply: [] };
   readonly #claimOf = new Map<MemoryHolder, Claim>();
   readonly #overdrafts = new Map<MemoryHolder, Overdraft>();
 
@@ -109,7 +112,7 @@ export class MemoryAccount {
 
   get poolBytes(): number {
     const bytes = Math.max(this.#limitBytes / 16, (this.#limitBytes - RUNTIME_BYTES) / 8);
-    return Math.floor(this.#isTight ? bytes / 4 : bytes);
+    return Math.floor(this.isTight ? bytes / 4 : bytes);
   }
 
   /** The length up to which a request or a reply is loose now. */
@@ -126,11 +129,11 @@ export class MemoryAccount {
   }
 
   get waitingCount(): number {
-    return this.#claims.length;
+    return this.#claimOf.size;
   }
 
   get awaitedBytes(): number {
-    return this.#claims.reduce((sum, { bytes }) => sum + bytes, 0);
+    return this.#claimOf.values().reduce((sum, { bytes }) => sum + bytes, 0);
   }
 
   isWaiting(holder: MemoryHolder): boolean {
@@ -150,21 +153,19 @@ export class MemoryAccount {
 
   /** The bytes for which overdrafts wait. Caches have to make room for them. */
   get lackedBytes(): number {
-    return this.#claims.reduce(
-      (sum, { holder, roomBytes }) => sum + (this.#overdrafts.has(holder) ? roomBytes : 0),
-      0,
-    );
+    const claims = this.#overdrafts.keys().map((holder) => this.#claimOf.get(holder));
+    return claims.reduce((sum, claim) => sum + (claim?.roomBytes ?? 0), 0);
   }
 
   resize(limitBytes: number): void {
     this.#limitBytes = limitBytes;
-    this.setHeadroom(this.#headroomBytes, this.#isTight);
+    this.setHeadroom(this.#headroomBytes, this.isTight);
   }
 
-  /** Called with what the process has free, as measured. `isTight`: that is little, and caches have nothing left to give. */
+  /** Called with what the process has free, as measured. */
   setHeadroom(bytes: number, isTight: boolean): void {
     this.#headroomBytes = Math.floor(bytes);
-    this.#isTight = isTight;
+    this.isTight = isTight;
     this.slabs.keep(this.poolBytes / 2);
     this.count(0);
     this.#serve();
@@ -203,7 +204,7 @@ export class MemoryAccount {
     const isOverdrawn = this.#overdrafts.has(holder);
     if (isOverdrawn || bytes > this.#room) {
       if (bytes > this.#headroomBytes) return false;
-      if (!isOverdrawn && (this.#claims.length > 0 || !this.#overdraw(holder))) return false;
+      if (!isOverdrawn && (this.#claimOf.size > 0 || !this.#overdraw(holder))) return false;
     }
     this.#add(holder, bytes);
     return true;
@@ -255,7 +256,7 @@ export class MemoryAccount {
     const claim = this.#claimOf.get(holder);
     if (claim === undefined) return false;
     this.#claimOf.delete(holder);
-    this.#claims.splice(this.#claims.indexOf(claim), 1);
+    this.#queues[holder.kind].splice(this.#queues[holder.kind].indexOf(claim), 1);
     claim.resolve();
     if (holder.heldBytes === 0 && this.#overdrafts.delete(holder)) this.#serve();
     return true;
@@ -272,7 +273,7 @@ export class MemoryAccount {
     for (const [holder, { isKept }] of this.#overdrafts)
       if (!isKept && !this.isWaiting(holder) && holder.heldBytes <= this.#room)
         this.#overdrafts.delete(holder);
-    this.#serve();
+    this.#serve(Number.POSITIVE_INFINITY);
   }
 
   get #nowMs(): number {
@@ -319,29 +320,31 @@ export class MemoryAccount {
     const ticket = this.#tickets.get(holder) ?? ++this.#lastTicket;
     const wait = Promise.withResolvers<void>();
     const claim = { ...wait, holder, ticket, bytes, roomBytes, sinceMs: this.#nowMs, onTaken };
-    this.#claims.splice(this.#claims.findLastIndex((each) => each.ticket <= ticket) + 1, 0, claim);
+    const queue = this.#queues[holder.kind];
+    queue.splice(queue.findLastIndex((each) => each.ticket <= ticket) + 1, 0, claim);
     this.#claimOf.set(holder, claim);
     this.onShort?.();
     return wait.promise;
   }
 
   /** A claim that fits the pool may pass older ones. These do not starve, since overdrafts go by age. */
-  #serve(): void {
-    if (this.#claims.length === 0) return;
-    let room = this.#room;
-    const triedKinds = new Set<HolderKind>();
-    this.#claims = this.#claims.filter((claim) => {
-      const { holder, bytes, roomBytes } = claim;
-      if ((roomBytes > bytes || bytes > room) && !this.#overdrafts.has(holder)) {
-        if (triedKinds.has(holder.kind)) return true;
-        triedKinds.add(holder.kind);
-        if (!this.#overdraw(holder)) return true;
+  #serve(passedMax = PASSED_CLAIMS_MAX): void {
+    if (this.#claimOf.size === 0) return;
+    const queues = Object.values(this.#queues).filter(({ length }) => length > 0);
+    for (const queue of queues.sort((a, b) => a[0]!.ticket - b[0]!.ticket)) {
+      for (let at = 0; at < queue.length && at <= passedMax; ) {
+        if (!this.#isDue(queue[at]!, at === 0)) at++;
+        else this.#grant(at === 0 ? queue.shift()! : queue.splice(at, 1)[0]!);
       }
-      if (roomBytes > this.#headroomBytes && this.#overdrafts.has(holder)) return true;
-      this.#grant(claim);
-      room = this.#room;
-      return false;
-    });
+    }
+  }
+
+  #isDue({ holder, bytes, roomBytes }: Claim, isOldest: boolean): boolean {
+    const isOverdrawn = this.#overdrafts.has(holder);
+    if (!isOverdrawn && roomBytes === bytes && bytes <= this.#room) return true;
+    return (
+      (isOverdrawn || (isOldest && this.#overdraw(holder))) && roomBytes <= this.#headroomBytes
+    );
   }
 
   #grant({ holder, bytes, roomBytes, ticket, sinceMs, onTaken, resolve }: Claim): void {

@@ -69,7 +69,10 @@ export class MemoryGuard {
     const growth = this.budgetBytes * GROWTH_SHARE;
     // A process that is over its budget even without garbage has no room to defend.
     const roomBytes = Math.abs(this.budgetBytes - this.#liveBytes);
-    const isDue = resident > this.#liveBytes + Math.max(growth, roomBytes * GARBAGE_SHARE);
+    const garbageBytesMax = Math.max(growth, roomBytes * GARBAGE_SHARE);
+    const isDue = resident > this.#liveBytes + garbageBytesMax;
+    // Near the budget, too, young collections come before a full one is due.
+    const youngBytesMax = Math.min(growth, garbageBytesMax / 3);
     this.#dueLooks = resident > this.budgetBytes * CRITICAL_SHARE && isDue ? this.#dueLooks + 1 : 0;
     if (this.#dueLooks > (this.budgetBytes - resident > AMPLE_BYTES ? PATIENT_LOOKS : 0)) {
       this.#dueLooks = 0;
@@ -77,7 +80,7 @@ export class MemoryGuard {
       this.#memory.collect(resident > this.budgetBytes * PURGED_SHARE);
       this.fullCollections++;
       this.#liveBytes = this.#lowBytes = this.#usedBytes();
-    } else if (this.#dueLooks === 1 || resident >= this.#lowBytes + growth) {
+    } else if (this.#dueLooks === 1 || resident >= this.#lowBytes + youngBytesMax) {
       this.#memory.collectYoung();
       this.youngCollections++;
       this.#lowBytes = this.#usedBytes();

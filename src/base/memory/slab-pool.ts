@@ -10,14 +10,16 @@ import { releasePages } from "./memory-pages.ts";
 export const SLAB_BYTES = 256 * 1024;
 /** Shorter buffers are left to the collector: freeing one, and allocating the next, costs some microseconds each. */
 const FREED_BYTES_MIN = 64 * 1024;
+/** The same for buffers of requests that have waited. Only a full collection would free them, and thousands of clients may have one. */
+export const OLD_FREED_BYTES_MIN = 4096;
 /** The allocator keeps freed memory for a while, and seldom finds a use for so long a range. */
 const RELEASED_BYTES_MIN = 2 << 20;
 
 /** Frees the memory of a buffer at once instead of at the next collection. REQUIRES: nothing uses the buffer any more. */
-export function freeBuffer(view: ArrayBufferView): void {
+export function freeBuffer(view: ArrayBufferView, bytesMin = FREED_BYTES_MIN): void {
   const memory = view.buffer;
   const isOwn = memory instanceof ArrayBuffer && memory.byteLength === view.byteLength;
-  if (!isOwn || view.byteLength < FREED_BYTES_MIN) return;
+  if (!isOwn || view.byteLength < bytesMin) return;
   if (view.byteLength >= RELEASED_BYTES_MIN) releasePages(new Uint8Array(memory));
   memory.transfer(0);
 }

@@ -6,6 +6,7 @@ const SOL_SOCKET = 1;
 const SO_MEMINFO = 55;
 const SK_MEMINFO_DROPS = 8;
 const SIOCOUTQ = 0x5411;
+const SIOCINQ = 0x541b;
 
 const { i32, u64, ptr } = FFIType;
 const load = () =>
@@ -16,11 +17,14 @@ const load = () =>
 let calls: ReturnType<typeof load> | undefined;
 
 /** Returns the bytes that the kernel has taken and the peer has not. */
-export function unacknowledgedBytes(descriptor: number): number {
+export const unacknowledgedBytes = (descriptor: number): number => queued(descriptor, SIOCOUTQ);
+export const unreadBytes = (descriptor: number): number => queued(descriptor, SIOCINQ);
+
+function queued(descriptor: number, queue: number): number {
   if (descriptor < 0 || process.platform !== "linux") return 0;
   calls ??= load();
   const count = new Int32Array(1);
-  calls.ioctl(descriptor, SIOCOUTQ, count);
+  calls.ioctl(descriptor, queue, count);
   return count[0]!;
 }
 

@@ -55,6 +55,13 @@ export class SessionMemory {
     return this.#arrivals?.reduce((sum, each) => sum + each.heldBytes, heldBytes) ?? heldBytes;
   }
 
+  /** In memory and on the disk. */
+  get allBytes(): number {
+    const { spool, outbox, work } = this.#session;
+    const spilledBytes = spool.length + outbox.spilledBytes + work.spilledBytes;
+    return this.takenBytes + Math.max(this.looseBytes, spilledBytes);
+  }
+
   /** The most input that the session takes in one step now. Hot. */
   get readBytesMax(): number {
     const { isScarce, isFlooded } = this.#account;

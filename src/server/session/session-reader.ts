@@ -8,10 +8,12 @@
  * write its whole pipeline before it reads a reply. The close of a blocked client arrives only after the bytes before it. And an
  * upload takes no memory until it is whole.
  */
+
 import { INVARIANTS } from "../../base/assert.ts";
 import type { Spool } from "../../base/disk/spool.ts";
 import { LOOSE_BYTES_MAX } from "../../base/memory/memory-account.ts";
-import { freeBuffer } from "../../base/memory/slab-pool.ts";
+import { freeBuffer, OLD_FREED_BYTES_MIN } from "../../base/memory/slab-pool.ts";
+import { WorkGroup } from "../../base/scheduler.ts";
 import type { SessionMemory } from "./session-memory.ts";
 import type { SessionState } from "./session-state.ts";
 
@@ -27,6 +29,8 @@ export class SessionReader {
   readonly #spool: Spool;
   /** stuck: it should be read ahead, but the spool has no room. */
   flow: "open" | "ahead" | "stuck" | "paused" = "open";
+  /** Sockets whose bytes go to the disk take turns, since there may be thousands. */
+  #isResting = false;
 
   constructor(session: ReadSession) {
     this.#session = session;
@@ -76,9 +80,11 @@ export class SessionReader {
     const isNext = session.state === "input" && this.#spool.length === 0 && !memory.isSpilling;
     if (!isNext || chunk.length > memory.readBytesMax) {
       this.#spool.push(chunk);
+      if (this.flow === "ahead" && (session.state === "upload" || host.account.isScarce))
+        this.#rest();
       if (isNext) session.run();
       else session.settle();
-      return true;
+      return this.#spool.residentBytes > 0 || parser.holds(chunk);
     }
     if (parser.feed(chunk)) freeBuffer(chunk);
     session.run();
@@ -87,11 +93,19 @@ export class SessionReader {
     return session.isClosing;
   }
 
+  #rest(): void {
+    this.#isResting = true;
+    void this.#session.host.scheduler.nextTurn(WorkGroup.LONG).then(() => {
+      this.#isResting = false;
+      this.adjust();
+    });
+  }
+
   /** Gives the parser the next bytes of the spool, as many as there is memory for. */
   feedParser(): void {
     const { parser, memory } = this.#session;
     const chunk = this.#spool.shift(memory.readBytesMax);
-    if (parser.feed(chunk)) freeBuffer(chunk);
+    if (parser.feed(chunk)) freeBuffer(chunk, OLD_FREED_BYTES_MIN);
   }
 
   /** Pauses or resumes the socket. Hot. */
@@ -111,6 +125,7 @@ export class SessionReader {
     if (state === "input") return "open";
     const behindBytes = parser.unparsedBytes + this.#spool.length;
     if (session.isParked && behindBytes <= BEHIND_BYTES_MAX) return "open";
+    if (this.#isResting) return "paused";
     if (state !== "upload" && !outbox.isBlocked && !session.isBlocked) return "paused";
     return this.#hasRoom ? "ahead" : "stuck";
   }

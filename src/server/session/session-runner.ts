@@ -227,6 +227,8 @@ export class SessionRunner {
   }
 
   #queue(): void {
+    // The steps of a crowd are brief, too.
+    if (this.#session.memory.allBytes > 0) this.briefScore = 0;
     this.#session.state = "turn";
     this.#host.scheduler.queueSession(this, () => this.#wake());
   }
@@ -246,6 +248,7 @@ export class SessionRunner {
       session.settle();
       return;
     }
+    if (session.memory.wasSpilled) session.memory.idleReviews = 0;
     if (session.request.count === 0) session.state = "input";
     this.run();
     if (session.routing !== undefined && session.state !== "turn")

@@ -113,7 +113,7 @@ export class Session extends SessionState {
     this.reader.adjust();
     if (this.hasEnded || this.isClosing) this.closer.endIfDone();
     if (this.runner.mayContinue) this.host.continueLater(this);
-    else if (maySpill) this.host.spiller.note(this);
+    if (maySpill) this.host.spiller.note(this);
   }
 
   /** Called with the bytes that have arrived. Returns true if it keeps `chunk`; otherwise it may have freed or changed it. */

@@ -2,20 +2,31 @@
  * Decides which sessions are spilled, so that memory is held only by work that can run. Nothing is spilled while memory is ample.
  *
  * - A session is spilled once it has waited outside for some reviews.
- * - If holders have waited for its memory, more slow clients may follow. Until no holder waits, sessions get no such time.
+ * - While holders wait, more slow clients may follow. For each that proves slow, some others get no such time.
  * - While loose bytes flood the account, a session that has no reservation gets no time either.
  */
+
 import type { Clock, Timer } from "../../base/clock.ts";
-import { SPILL_BLOCK_BYTES, type SpillFile } from "../../base/disk/spill-file.ts";
+import type { SpillFile } from "../../base/disk/spill-file.ts";
 import type { MemoryAccount } from "../../base/memory/memory-account.ts";
+import { unreadBytes } from "../../base/net/socket-queues.ts";
 import { WorkGroup } from "../../base/scheduler.ts";
 import type { Session } from "./session.ts";
+import { SCARCE_READ_BYTES } from "./session-memory.ts";
 import { spillAll, spillSpool, waitsOutside } from "./session-spill.ts";
 
 const REVIEW_MS = 50;
 const IDLE_REVIEWS_MAX = 4;
+const HASTY_PER_SLOW = 6;
 /** These steps move a socket's longest chunk. They never yield, since thousands of sockets may bring one in the same turn. */
 const FIRST_STEPS = 3;
+
+/** Whether the session has bytes, spilled or not, and waits outside. Input that this server has not read yet is no such wait. */
+function isIdle(session: Session): boolean {
+  if (session.memory.allBytes === 0 || !waitsOutside(session)) return false;
+  const isInDoubt = session.awaitsInput && session.memory.idleReviews < IDLE_REVIEWS_MAX;
+  return !isInDoubt || unreadBytes(session.descriptor) === 0;
+}
 
 export interface SpillerParts {
   readonly account: MemoryAccount;
@@ -29,7 +40,8 @@ export class Spiller {
   readonly #parts: SpillerParts;
   readonly file: SpillFile | undefined;
   #timer: Timer | undefined = undefined;
-  #isImpatient = false;
+  /** The number of sessions that will be spilled at once. */
+  #hastyCount = 0;
 
   constructor(parts: SpillerParts) {
     this.#parts = parts;
@@ -56,11 +68,10 @@ export class Spiller {
   async #review(): Promise<void> {
     const { account, clock, sessions } = this.#parts;
     account.review();
-    this.#isImpatient &&= account.waitingCount > 0;
+    if (account.waitingCount === 0) this.#hastyCount = 0;
     for (const session of [...sessions]) {
-      const { memory } = session;
-      if (memory.looseBytes + memory.takenBytes === 0) memory.idleReviews = 0;
-      else if (waitsOutside(session)) memory.idleReviews++;
+      const isNew = isIdle(session) && ++session.memory.idleReviews === IDLE_REVIEWS_MAX;
+      if (isNew && account.waitingCount > 0) this.#hastyCount += HASTY_PER_SLOW;
       if (this.#spillIfDue(session) && clock.scheduler.shouldYield())
         await clock.scheduler.nextTurn(WorkGroup.LONG);
     }
@@ -74,7 +85,7 @@ export class Spiller {
     if (memory.isSpilling || session.isClosed || this.file === undefined) return false;
     const { residentBytes } = spool;
     const isFlooding = this.#parts.account.isFlooded && memory.looseBytes > 0;
-    const isGathered = state === "upload" && residentBytes >= SPILL_BLOCK_BYTES;
+    const isGathered = state === "upload" && residentBytes >= SCARCE_READ_BYTES;
     const isAll = this.#isDue(session);
     if (!(isAll || isGathered || (isFlooding && residentBytes > 0)) || !this.hasRoom())
       return false;
@@ -87,12 +98,10 @@ export class Spiller {
     const { takenBytes, looseBytes, idleReviews, wasSpilled } = session.memory;
     const isAwaited = takenBytes > 0 && waitingCount > 0;
     if (!(isAwaited || (isScarce && looseBytes > 0)) || !waitsOutside(session)) return false;
-    if (idleReviews >= IDLE_REVIEWS_MAX) {
-      this.#isImpatient ||= isAwaited;
-      return true;
-    }
+    if (idleReviews >= IDLE_REVIEWS_MAX) return true;
     // A command that is spilled at every short wait might never run.
-    return isAwaited ? this.#isImpatient && !wasSpilled : isFlooded && takenBytes === 0;
+    if (isAwaited) return !wasSpilled && this.#hastyCount > 0 && this.#hastyCount-- > 0;
+    return isFlooded && takenBytes === 0;
   }
 
   async #spill(session: Session, steps: Generator<void>): Promise<void> {
@@ -109,7 +118,6 @@ export class Spiller {
       session.fail(error);
     }
     memory.isSpilling = false;
-    memory.idleReviews = 0;
     memory.releaseArrivals();
     session.settle(false);
   }

@@ -19,10 +19,6 @@ const LEFT_WAIT_MS_MAX = 1000;
 /** More bytes than a session gathers while memory is scarce. */
 const MISSED_BYTES_MIN = 128 * 1024;
 
-const bytesOf = ({ memory, spool, outbox, work }: Session): number =>
-  memory.takenBytes +
-  Math.max(memory.looseBytes, spool.length + outbox.spilledBytes + work.spilledBytes);
-
 export class StalledClients {
   readonly #account: MemoryAccount;
   /** The number of bytes of each suspect, and since when it has not changed. */
@@ -41,7 +37,7 @@ export class StalledClients {
     this.#progress = new Map();
     const suspects = all.filter((session) => this.#isInTheWay(session, isStuck));
     // The others may have come when the room was used up already.
-    for (const session of suspects.sort((a, b) => bytesOf(b) - bytesOf(a))) {
+    for (const session of suspects.sort((a, b) => b.memory.allBytes - a.memory.allBytes)) {
       const { isBlocked } = session.outbox;
       const bytes = isBlocked ? session.deliveredBytes : session.receivedEnd;
       const last = before.get(session);
@@ -74,6 +70,6 @@ export class StalledClients {
     if (reader.flow === "stuck" && reader.isFull) return true;
     if (waitingCount > 0 && memory.takenBytes > 0) return true;
     const isShort = waitingCount > 0 || (isStuck && isScarce);
-    return isShort && bytesOf(session) > MISSED_BYTES_MIN && !host.spiller.hasRoom(portionBytes);
+    return isShort && memory.allBytes > MISSED_BYTES_MIN && !host.spiller.hasRoom(portionBytes);
   }
 }

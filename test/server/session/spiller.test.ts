@@ -41,21 +41,19 @@ test("an upload keeps its memory while no other client waits", async () => {
   ]);
 });
 
-test("only the first of a crowd of slow uploads gets time, and each runs once it is whole", async () => {
+test("few of a crowd of slow uploads get time, and each runs once it is whole", async () => {
   const { begin, pass, clients } = setUp();
   const sessions = Array.from({ length: 100 }, () => begin(9 * MIB));
   await pass(100);
   expect(clients.account.waitingCount).toBe(99);
-  await pass(200);
+  await pass(600);
   expect(clients.account.waitingCount).toBe(0);
   const [first] = sessions;
   first.onData(Buffer.alloc(9 * MIB));
   await pass(50);
   expect([first.state, first.work.heldBytes, first.keptBytes]).toEqual(["upload", 0, 0]);
   first.onData(Buffer.from("\n"));
-  await pass(100);
-  expect(first.state).toBe("memory");
-  await pass(300);
+  await pass(400);
   expect([first.state, first.outbox.sentBytes]).toEqual(["input", 5]);
 });
 
