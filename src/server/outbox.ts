@@ -16,7 +16,7 @@
 
 import { copyBytes, copyFewBytes } from "../base/bytes/bytes.ts";
 import type { SpillFile } from "../base/disk/spill-file.ts";
-import { SPILL_STEP_BYTES, Spool } from "../base/disk/spool.ts";
+import { ByteSpool, SPILL_STEP_BYTES } from "../base/disk/spool.ts";
 import { ByteChunks } from "../base/memory/byte-chunks.ts";
 import { type MemoryAccount, SCARCE_BYTES_MAX } from "../base/memory/memory-account.ts";
 import { freeBuffer } from "../base/memory/slab-pool.ts";
@@ -103,7 +103,7 @@ export class Outbox {
   /** Holes that stay open: the connection ends at the first of them. */
   #ends: Set<Piece> | undefined = undefined;
   /** Undefined while no reply is on the disk. The outbox is blocked otherwise. */
-  #spilled: Spool | undefined = undefined;
+  #spilled: ByteSpool | undefined = undefined;
 
   constructor(socket: StreamSocket, statistics: Statistics, account: MemoryAccount) {
     this.#socket = socket;
@@ -317,7 +317,7 @@ export class Outbox {
   /** Moves a step of the replies that the socket has refused to the disk, until `bytesMax` are there. Returns false if none have moved. */
   spill(file: SpillFile, passed: Passed, bytesMax = Number.POSITIVE_INFINITY): boolean {
     if (!this.isBlocked || this.#isSending) return false;
-    const spool = this.#spilled ?? new Spool(file);
+    const spool = this.#spilled ?? new ByteSpool(file);
     const [socket, before] = [this.#socket, spool.length];
     const end = Math.min(bytesMax, before + SPILL_STEP_BYTES);
     this.#socket = {
@@ -336,7 +336,7 @@ export class Outbox {
     return spool.length > before;
   }
 
-  #sendSpilled(spool: Spool): boolean {
+  #sendSpilled(spool: ByteSpool): boolean {
     const leftBytes = spool.length - 2 * SPILL_STEP_BYTES;
     while (spool.length > 0 && !this.isBlocked) {
       this.isBlocked = spool.length <= leftBytes;

@@ -1,7 +1,7 @@
+/** A spill file on a disk of its own, in memory. */
 import { SPILL_KEY_BYTES, SpillFile } from "../../src/base/disk/spill-file.ts";
 import { MemoryFileSystem } from "./memory-file-system.ts";
 
-/** A spill file on a disk of its own, in memory. */
 export function memorySpill(
   bytesMax = 1 << 30,
   fileSystem = new MemoryFileSystem(),

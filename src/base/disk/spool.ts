@@ -14,7 +14,7 @@ const isResident = (entry: Entry): entry is Buffer => entry instanceof Uint8Arra
 const lengthOf = (entry: Entry): number =>
   isResident(entry) ? entry.length : entry.end - entry.start;
 
-export class Spool {
+export class ByteSpool {
   /** Undefined: all bytes stay in memory. */
   readonly #file: SpillFile | undefined;
   #entries: Entry[] = [];

@@ -319,11 +319,16 @@ export class TableIndex implements BlockRange {
   }
 }
 
-function rangeOf(prefixes: Uint32Array, first: number, endBlock: number): BlockRange {
+const rangeOf = (prefixes: Uint32Array, first: number, endBlock: number): BlockRange => {
   return { endBlock, blockBefore: (position) => blockBefore(prefixes, first, endBlock, position) };
-}
+};
 
-function blockBefore(prefixes: Uint32Array, first: number, end: number, position: number): number {
+const blockBefore = (
+  prefixes: Uint32Array,
+  first: number,
+  end: number,
+  position: number,
+): number => {
   const prefix = prefixOf(slotOfPosition(position), position >>> 0);
   let low = first;
   let high = end;
@@ -333,4 +338,4 @@ function blockBefore(prefixes: Uint32Array, first: number, end: number, position
     else high = middle;
   }
   return Math.max(first, low - 1);
-}
+};

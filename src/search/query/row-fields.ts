@@ -101,7 +101,7 @@ export class ValueBatch {
 const BATCH_VALUES = new ValueBatch();
 
 /** All methods are for use within a step. */
-export class FieldReader {
+export class RowFieldReader {
   readonly #view: IndexView;
   readonly #wanted: RowLoads;
   readonly #isJson: boolean;

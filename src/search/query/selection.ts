@@ -27,8 +27,8 @@ import {
 import {
   BATCH_ROWS,
   type EncodedHash,
-  FieldReader,
   type RowField,
+  RowFieldReader,
   type RowLoads,
   type ValueBatch,
 } from "./row-fields.ts";
@@ -133,7 +133,7 @@ class Selector implements RankerParts {
   readonly matches: DocumentSet;
   scores: Float64Array | undefined = undefined;
   readonly #selection: RowSelection;
-  readonly #fields: FieldReader;
+  readonly #fields: RowFieldReader;
   /** The number of matches that were gone when their row was due. */
   #lostCount = 0;
 
@@ -142,7 +142,7 @@ class Selector implements RankerParts {
     this.matcher = matcher;
     this.matches = matches;
     this.#selection = selection;
-    this.#fields = new FieldReader(view, selection, Math.min(selection.count, matches.count));
+    this.#fields = new RowFieldReader(view, selection, Math.min(selection.count, matches.count));
   }
 
   /** Returns undefined, and passes no row, if it needs more spares. */

@@ -11,7 +11,7 @@ import {
 import { isLarge } from "../../execution/reply-memory.ts";
 import type { LargeArgument } from "../../resp/request.ts";
 import { TOO_BIG_REQUEST } from "../../resp/request-parser.ts";
-import type { SessionState } from "./session-state.ts";
+import type { SessionCore } from "./session-state.ts";
 
 /** While memory is scarce, the parser gets only so much beyond the reserved bytes: at first, and if thousands may wait. */
 export const SCARCE_READ_BYTES = 8 * 1024;
@@ -23,7 +23,7 @@ export const tooBigRequest = ({ holderBytesMax }: MemoryAccount): string =>
   `${TOO_BIG_REQUEST}: maxmemory leaves ${holderBytesMax} bytes for the long requests and transactions of all clients: send less at once, or raise maxmemory`;
 
 export class SessionMemory {
-  readonly #session: SessionState;
+  readonly #session: SessionCore;
   readonly #account: MemoryAccount;
   /** Reserved for the large arguments of the current request, and for its other bytes. */
   #largeBytes = 0;
@@ -44,7 +44,7 @@ export class SessionMemory {
   /** Whether the current command was spilled while it waited for admission. */
   wasSpilled = false;
 
-  constructor(session: SessionState) {
+  constructor(session: SessionCore) {
     this.#session = session;
     this.#account = session.host.account;
   }

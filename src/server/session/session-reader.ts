@@ -10,14 +10,14 @@
  */
 
 import { INVARIANTS } from "../../base/assert.ts";
-import type { Spool } from "../../base/disk/spool.ts";
+import type { ByteSpool } from "../../base/disk/spool.ts";
 import { LOOSE_BYTES_MAX } from "../../base/memory/memory-account.ts";
 import { freeBuffer, OLD_FREED_BYTES_MIN } from "../../base/memory/slab-pool.ts";
 import { WorkGroup } from "../../base/scheduler.ts";
 import type { SessionMemory } from "./session-memory.ts";
-import type { SessionState } from "./session-state.ts";
+import type { SessionCore } from "./session-state.ts";
 
-export type ReadSession = SessionState & { readonly memory: SessionMemory };
+export type ReadSession = SessionCore & { readonly memory: SessionMemory };
 
 /** Up to so many bytes after a waiting command, the socket is not paused. A paused one does not report its end. */
 const BEHIND_BYTES_MAX = 4096;
@@ -26,7 +26,7 @@ const POISON = 0xa5;
 
 export class SessionReader {
   readonly #session: ReadSession;
-  readonly #spool: Spool;
+  readonly #spool: ByteSpool;
   /** stuck: it should be read ahead, but the spool has no room. */
   flow: "open" | "ahead" | "stuck" | "paused" = "open";
   /** Sockets whose bytes go to the disk take turns, since there may be thousands. */

@@ -22,7 +22,7 @@
  */
 
 import type { SpillFile } from "../../base/disk/spill-file.ts";
-import { Spool } from "../../base/disk/spool.ts";
+import { ByteSpool } from "../../base/disk/spool.ts";
 import type { MemoryAccount } from "../../base/memory/memory-account.ts";
 import type { StreamSocket } from "../../base/net/stream-socket.ts";
 import type { Scheduler } from "../../base/scheduler.ts";
@@ -56,7 +56,7 @@ export interface SessionHost extends Passed {
   readonly spiller: {
     readonly file: SpillFile | undefined;
     hasRoom(bytes?: number): boolean;
-    note(session: SessionState): void;
+    note(session: SessionCore): void;
   };
   /** BATCH_REQUESTS requests, which the running session uses. */
   readonly batch: Request[];
@@ -64,39 +64,39 @@ export interface SessionHost extends Passed {
   /** Fetches the memory that the first `count` requests of the batch will need. */
   warm(count: number): void;
   /** Begins a batch of commands. The store's clock stands still during a batch. */
-  beginBatch(session: SessionState): void;
+  beginBatch(session: SessionCore): void;
   /** Ends the batch. batchTag and batchRound still belong to it until the next one. */
   endBatch(): void;
   /** Whether a session is between beginBatch() and endBatch(). No other one may run then. */
   readonly isRunning: boolean;
   /** Continues the session in a later turn, when no other one is running. */
-  continueLater(session: SessionState): void;
+  continueLater(session: SessionCore): void;
   /** Highest frame index that the commands since beginBatch() depend on. */
   readonly batchTag: number;
   /** The round that must confirm the batch's reads before its replies leave; 0 if none is needed. */
   readonly batchRound: number;
   /** Runs the session's current request. Returns a promise if it has to wait: run it again once the promise resolves. */
-  execute(session: SessionState): Promise<void> | undefined;
+  execute(session: SessionCore): Promise<void> | undefined;
   /** Answers a request whose arguments were skipped. */
-  refuse(session: SessionState, error: string): void;
+  refuse(session: SessionCore, error: string): void;
   /** Adds the session to those that are released when `committed` or `confirmed` has grown. */
-  gate(session: SessionState): void;
+  gate(session: SessionCore): void;
   /** Sends the session's replies within this turn, together with those of other sessions. */
-  sendSoon(session: SessionState): void;
-  opened(session: SessionState): void;
-  closed(session: SessionState): void;
+  sendSoon(session: SessionCore): void;
+  opened(session: SessionCore): void;
+  closed(session: SessionCore): void;
   /** Called after a bug, such as a failed assertion: ends the process. */
   onFatal(error: Error): void;
 }
 
-export abstract class SessionState extends Client implements RunningClient {
+export abstract class SessionCore extends Client implements RunningClient {
   state: SessionWait | "running" = "input";
   /** See session-closer.ts. */
   link: "open" | "lost" | "ending" | "closed" = "open";
   readonly socket: StreamSocket;
   readonly host: SessionHost;
   /** Input that the parser has not got yet. */
-  readonly spool: Spool;
+  readonly spool: ByteSpool;
   /** Set from the start of an upload until its request has run. */
   uploadEnd: RequestEnd | undefined = undefined;
   readonly parser: RequestParser;
@@ -113,7 +113,7 @@ export abstract class SessionState extends Client implements RunningClient {
     this.outbox = new Outbox(socket, server.statistics, account);
     this.reply = this.outbox.reply;
     this.parser = new RequestParser(host.limits, account.slabs);
-    this.spool = new Spool(host.spiller.file);
+    this.spool = new ByteSpool(host.spiller.file);
     this.context = {
       server,
       store: server.store,

@@ -22,9 +22,9 @@ import { SessionCloser } from "./session-closer.ts";
 import { SessionMemory } from "./session-memory.ts";
 import { SessionReader } from "./session-reader.ts";
 import { SessionRunner } from "./session-runner.ts";
-import { NO_REQUEST, type SessionHost, SessionState } from "./session-state.ts";
+import { NO_REQUEST, SessionCore, type SessionHost } from "./session-state.ts";
 
-export class Session extends SessionState {
+export class Session extends SessionCore {
   readonly reader: SessionReader;
   readonly runner: SessionRunner;
   readonly closer: SessionCloser;

@@ -1,6 +1,6 @@
 /** The first commands of an open transaction, as RESP on the disk. EXEC reserves their memory again, and parses them. */
 import { SPILL_BLOCK_BYTES } from "../../base/disk/spill-file.ts";
-import { Spool } from "../../base/disk/spool.ts";
+import { ByteSpool } from "../../base/disk/spool.ts";
 import { WorkGroup } from "../../base/scheduler.ts";
 import type { SpilledCommands } from "../../execution/clients/transaction.ts";
 import { commandOf } from "../../execution/table/command-table.ts";
@@ -14,12 +14,12 @@ const NO_LIMITS = { bulkBytesMax: Infinity, requestBytesMax: Infinity };
 
 export class SpilledTransaction implements SpilledCommands {
   readonly #session: Session;
-  readonly spool: Spool;
+  readonly spool: ByteSpool;
   count = 0;
 
   constructor(session: Session) {
     this.#session = session;
-    this.spool = new Spool(session.host.spiller.file);
+    this.spool = new ByteSpool(session.host.spiller.file);
   }
 
   /** Moves the commands here that are in memory. */

@@ -15,7 +15,7 @@ const STALLED_MS = 10_000;
 /** The longest pause of TCP before it sends a dropped packet again. */
 const RETRANSMISSION_MS_MAX = 120_000;
 /** A client that has closed only its sending side still reads. */
-const LEFT_WAIT_MS_MAX = 1000;
+const LEFT_WAIT_MS_MAX = 5000;
 /** More bytes than a session gathers while memory is scarce. */
 const MISSED_BYTES_MIN = 128 * 1024;
 
@@ -56,7 +56,7 @@ export class StalledClients {
 
   #limitWait(session: Session, waitMsMax: number): void {
     const waitedMs = this.#account.waitedMs(session.work);
-    if (waitedMs < LEFT_WAIT_MS_MAX || session.isFeed) return;
+    if (waitedMs < Math.min(waitMsMax, LEFT_WAIT_MS_MAX) || session.isFeed) return;
     const isRead = session.state === "command" && session.lastCommand?.has(FLAG_READONLY) === true;
     if (waitedMs >= waitMsMax || (isRead && session.hasLeft)) this.#account.refuse(session.work);
   }

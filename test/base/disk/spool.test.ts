@@ -1,6 +1,6 @@
 import { expect, spyOn, test } from "bun:test";
 import { SPILL_BLOCK_BYTES } from "../../../src/base/disk/spill-file.ts";
-import { Spool } from "../../../src/base/disk/spool.ts";
+import { ByteSpool } from "../../../src/base/disk/spool.ts";
 import { SimRandom } from "../../sim/random.ts";
 import { MemoryFileSystem } from "../../support/memory-file-system.ts";
 import { memorySpill } from "../../support/memory-spill.ts";
@@ -9,11 +9,11 @@ const MIB = 1 << 20;
 const NOISE = Buffer.from(new SimRandom(1).bytes(MIB));
 
 test.each([1, 2, 3, 4])(
-  "Spool gives back its bytes in order, also from a small disk; seed %d",
+  "ByteSpool gives back its bytes in order, also from a small disk; seed %d",
   (seed) => {
     const random = new SimRandom(seed);
     const file = memorySpill(seed * MIB);
-    const spool = new Spool(file);
+    const spool = new ByteSpool(file);
     let model = Buffer.alloc(0);
     const steps = [
       (bytes) => {
@@ -67,13 +67,13 @@ test("SpillFile takes half of the disk that is free above twice min-free-disk", 
   const disk = new MemoryFileSystem();
   const file = memorySpill(Infinity, disk, MIB);
   spyOn(disk, "freeBytes").mockImplementation(() => 3 * MIB - file.diskBytes);
-  expect(new Spool(file).write(NOISE)).toBe(MIB / 2);
+  expect(new ByteSpool(file).write(NOISE)).toBe(MIB / 2);
 });
 
-test("Spool keeps its bytes in memory if a write fails", () => {
+test("ByteSpool keeps its bytes in memory if a write fails", () => {
   const disk = new MemoryFileSystem();
   const file = memorySpill(Infinity, disk);
-  const spool = new Spool(file);
+  const spool = new ByteSpool(file);
   spool.push(Buffer.from(NOISE));
   spyOn(disk, "freeBytes").mockImplementation((path) => (path === undefined ? 0 : 100 * MIB));
   expect([spool.spill(), file.hasRoom(), file.usedBytes]).toEqual([false, false, 0]);
