@@ -136,6 +136,7 @@ export class Lsm {
     this.#burst = new WriteBurst(this.#tuning);
     this.debt = new MergeDebt(this.#tuning, this.#burst, this.#tables.state.levels[0]!);
     this.#compactor = new Compactor({
+      layout: this.layout,
       debt: this.debt,
       burst: this.#burst,
       farParts: this.farParts,

@@ -4,9 +4,9 @@ import { CorruptionError } from "../base/errors.ts";
 import type { FoundKeys } from "./keys/found-keys.ts";
 import type { LsmOptions } from "./lsm-options.ts";
 import type { TableMeta } from "./manifest/version-edit.ts";
-import { totalBytes } from "./manifest/version-edit.ts";
 import { tableIdOf } from "./table/table-writer.ts";
 import type { LsmTuning } from "./tuning.ts";
+import { totalPlainBytes } from "./versions/plain-bytes.ts";
 import type { TableStore } from "./versions/table-store.ts";
 import type { VictimSearch, Victims } from "./worker/storage-job.ts";
 import { reviveError } from "./worker/storage-message.ts";
@@ -89,7 +89,7 @@ export class TableSweeps {
   /** Blocks per entry with which the timetables of these tables fit their memory. */
   #groupBlocks(tables: readonly TableMeta[]): number {
     const { blockBytes, tableMemoryBytes } = this.#tuning;
-    const bytes = (totalBytes(tables) / blockBytes) * Float64Array.BYTES_PER_ELEMENT;
+    const bytes = (totalPlainBytes(tables) / blockBytes) * Float64Array.BYTES_PER_ELEMENT;
     return Math.min(GROUP_BLOCKS_MAX, Math.ceil(bytes / (tableMemoryBytes * MEMORY_SHARE)));
   }
 

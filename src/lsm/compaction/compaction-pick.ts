@@ -36,7 +36,7 @@ export interface PickerInput {
   readonly areDeletionsResting: boolean;
   /** Bytes of the table that newer ones have replaced or deleted, about. */
   deadBytes(table: TableMeta): number;
-  /** Bytes of older tables that this one has replaced or deleted, about. */
+  /** Bytes of older tables that this one has replaced or deleted, about, before compression. */
   replacedBytes(table: TableMeta): number;
   readonly space: Space;
   /** The table takes part in nothing: it is damaged, or another job is in its way. */

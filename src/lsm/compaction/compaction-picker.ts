@@ -18,9 +18,11 @@
  * which rewrites the least. If level 0 always went first, the base level would grow without bound, and each merge with it.
  *
  * A table weighs what it has replaced in older ones if that is more than its own bytes, so deletions return space early.
+ * Levels and jobs are measured before compression, dead shares and room on the disk after it.
  */
 
 import { LEVEL_COUNT, overlaps, type TableMeta, totalBytes } from "../manifest/version-edit.ts";
+import { plainBytes, totalPlainBytes } from "../versions/plain-bytes.ts";
 import { firstTableFrom } from "../versions/run-iterator.ts";
 import {
   type CompactionPick,
@@ -70,14 +72,14 @@ export function pick(input: PickerInput): CompactionPick | undefined {
 function bounded(input: PickerInput, job: CompactionPick): CompactionPick | undefined {
   const { level, reason } = job;
   const bytesMax = LEVEL0_JOB_TABLES * input.tuning.targetTableBytes;
-  if (level > 0 || job.outputLevel === 0 || totalBytes(inputsOf(job)) <= bytesMax) return job;
-  const isAbove = totalBytes(job.lower) > bytesMax * LOWER_SHARE_MAX;
+  if (level > 0 || job.outputLevel === 0 || totalPlainBytes(inputsOf(job)) <= bytesMax) return job;
+  const isAbove = totalPlainBytes(job.lower) > bytesMax * LOWER_SHARE_MAX;
   const outputLevel = isAbove ? job.outputLevel - 1 : job.outputLevel;
   if (outputLevel === 0) return pickDown(input, 1, (table) => job.lower.includes(table));
-  let leftBytes = bytesMax - (isAbove ? 0 : totalBytes(job.lower));
+  let leftBytes = bytesMax - (isAbove ? 0 : totalPlainBytes(job.lower));
   const upper: TableMeta[] = [];
   for (const table of job.upper.toReversed()) {
-    leftBytes -= table.bytes;
+    leftBytes -= plainBytes(table);
     if (leftBytes < 0 && upper.length > 0) break;
     upper.unshift(table);
   }
@@ -88,7 +90,7 @@ function bounded(input: PickerInput, job: CompactionPick): CompactionPick | unde
 /** The size of a group of level 0 beside the tables below it. Depth beyond the limit counts too, since it slows reads. */
 function level0Ratio(input: PickerInput, { upper, lower }: CompactionPick): number {
   const overdue = Math.max(1, level0Depth(upper) / input.tuning.level0DepthMax);
-  return (weight(input, upper) / totalBytes(lower)) * overdue ** 2;
+  return (weight(input, upper) / totalPlainBytes(lower)) * overdue ** 2;
 }
 
 function replacedBytes(input: PickerInput, tables: readonly TableMeta[]): number {
@@ -99,7 +101,7 @@ function replacedBytes(input: PickerInput, tables: readonly TableMeta[]): number
 
 /** The bytes of tables, or what they have replaced if that is more. */
 function weight(input: PickerInput, tables: readonly TableMeta[]): number {
-  return Math.max(totalBytes(tables), replacedBytes(input, tables));
+  return Math.max(totalPlainBytes(tables), replacedBytes(input, tables));
 }
 
 /** A level as groups of tables that overlap directly or through others, in position order. Below level 0 each is one. */
@@ -124,7 +126,8 @@ function pickLevel0(input: PickerInput, base: number): CompactionPick | undefine
     const lower = spanned(levels[base]!, group);
     if ([...group, ...lower].some(input.isBlocked)) continue;
     const isDue =
-      depth >= tuning.level0Trigger && weight(input, group) * LEVEL0_RATIO >= totalBytes(lower);
+      depth >= tuning.level0Trigger &&
+      weight(input, group) * LEVEL0_RATIO >= totalPlainBytes(lower);
     if (isDue || depth >= tuning.level0DepthMax) best = { group, lower, depth };
   }
   if (best === undefined) return undefined;
@@ -175,8 +178,8 @@ function pickCheapest(
     let end = first;
     let bytes = 0;
     while (end < below.length && below[end]!.minPosition <= table.maxPosition)
-      bytes += below[end++]!.bytes;
-    const price = bytes / Math.max(1, table.bytes, input.replacedBytes(table));
+      bytes += plainBytes(below[end++]!);
+    const price = bytes / Math.max(1, plainBytes(table), input.replacedBytes(table));
     if (best !== undefined && price >= best.price) continue;
     const lower = below.slice(first, end);
     if (![table, ...lower].some(input.isBlocked)) best = { upper: table, lower, price };
@@ -306,11 +309,11 @@ export function cutsOf(
   const cuts: number[] = [];
   let bytes = 0;
   for (const table of spanned(below, tables)) {
-    if (bytes > 0 && bytes + table.bytes > JOB_TABLES * targetTableBytes) {
+    if (bytes > 0 && bytes + plainBytes(table) > JOB_TABLES * targetTableBytes) {
       cuts.push(table.minPosition);
       bytes = 0;
     }
-    bytes += table.bytes;
+    bytes += plainBytes(table);
   }
   return cuts;
 }
@@ -401,9 +404,9 @@ function firstWithin(
   let end = -1;
   for (const group of groups) {
     const groupEnd = Math.max(...group.map((table) => table.maxPosition));
-    bytes += totalBytes(group);
+    bytes += totalPlainBytes(group);
     while (next < below.length && below[next]!.minPosition <= groupEnd)
-      bytes += below[next++]!.bytes;
+      bytes += plainBytes(below[next++]!);
     if (end !== -1 && bytes > bytesMax) break;
     end = groupEnd;
   }

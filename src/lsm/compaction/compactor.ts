@@ -21,9 +21,12 @@ import {
   type VersionEdit,
   type VersionState,
 } from "../manifest/version-edit.ts";
+import type { Compression } from "../table/table-format.ts";
+import type { TableLayout } from "../table/table-layout.ts";
 import type { OutputOptions } from "../table/table-writer.ts";
 import { tableIdOf } from "../table/table-writer.ts";
 import type { LsmTuning } from "../tuning.ts";
+import { totalPlainBytes } from "../versions/plain-bytes.ts";
 import type { TableStore } from "../versions/table-store.ts";
 import { DiskRoom, type DiskRoomOptions, runIfRoom } from "../worker/disk-room.ts";
 import type { StorageResult } from "../worker/storage-job.ts";
@@ -82,6 +85,7 @@ export interface CompactorOptions extends DiskRoomOptions {
   readonly burst: WriteBurst;
   readonly debt: MergeDebt;
   readonly tuning: LsmTuning;
+  readonly layout: TableLayout;
   outputOptions(level: number, inputBytes: number, cuts: readonly number[]): OutputOptions;
   /** Whether the table is to be rewritten with today's settings. Asked often. REQUIRES: false for the tables that this writes. */
   isOutdated?(table: TableMeta, level: number): boolean;
@@ -116,8 +120,8 @@ export class Compactor {
   /** The outputs of merges whose edit is being written. */
   readonly #installing = new Map<CompactionPick, readonly TableMeta[]>();
   #full: FullCompaction | undefined = undefined;
-  /** Output over input of the last job that could have waited. */
-  #growth = 1;
+  /** Output over input of the last job that could have waited. It says nothing about another compression. */
+  #growth: { readonly factor: number; readonly compression: Compression } | undefined = undefined;
   /** Whether merging everything goes on, asked before each job; undefined: nobody wants it. */
   #goesOn: (() => boolean) | undefined = undefined;
   /** The newest range deletion that maintain() has seen, and for how many calls there has been no newer one. */
@@ -223,7 +227,7 @@ export class Compactor {
     const full = new FullCompaction(levels.flat(), flushedSequence);
     for (const [job, outputs] of this.#installing) full.noteMerge(job, outputs);
     this.#full = full;
-    this.#growth = 1;
+    this.#growth = undefined;
     this.#roundsWithoutJob = 0;
     this.schedule();
     return full.outcome.promise;
@@ -288,7 +292,7 @@ export class Compactor {
       this.#pickerInput(),
       (input) => pick(input) ?? this.#full?.jobs(input, false).next().value,
     );
-    return job !== undefined && this.#hasAmpleRoom(totalBytes(inputsOf(job))) ? job : undefined;
+    return job !== undefined && this.#hasAmpleRoom(this.#outputBytes(job)) ? job : undefined;
   }
 
   #hasAmpleRoom(moreBytes: number): boolean {
@@ -314,9 +318,22 @@ export class Compactor {
 
   /** Whether the disk has room for a job that can wait. */
   #mayAfford(job: CompactionPick): boolean {
-    const bytes = totalBytes(inputsOf(job));
-    if (this.#growth >= GROWTH_MIN) return this.#hasAmpleRoom(bytes * this.#growth);
+    const inputBytes = totalBytes(inputsOf(job));
+    const growth = this.#growth?.compression === this.#compression ? this.#growth.factor : 1;
+    const bytes = Math.max(this.#outputBytes(job), inputBytes * growth);
+    if (bytes >= inputBytes * GROWTH_MIN) return this.#hasAmpleRoom(bytes);
     return this.#room.fits(bytes, SPARE_FACTOR[job.level === job.outputLevel ? "table" : "merge"]);
+  }
+
+  get #compression(): Compression {
+    return this.#options.layout.compressionOf(LEVEL_COUNT - 1);
+  }
+
+  /** Returns about how much the job writes if it drops nothing. */
+  #outputBytes(job: CompactionPick): number {
+    const isUnpacking =
+      job.kind === "compact" && this.#options.layout.compressionOf(job.outputLevel) === "none";
+    return isUnpacking ? totalPlainBytes(inputsOf(job)) : totalBytes(inputsOf(job));
   }
 
   #nextNeeded(): CompactionPick | undefined {
@@ -326,12 +343,14 @@ export class Compactor {
       return due;
     }
     const isDead = due.reason === "dead records";
-    if (!isDead && this.#room.hasRoom(totalBytes(due.upper) + totalBytes(due.lower))) return due;
+    if (!isDead && this.#room.hasRoom(this.#outputBytes(due))) return due;
     // What is left of one table may find room, and the next merge has more then.
     const dead = isDead ? due : pickDead({ ...this.#pickerInput(), space: "short" });
     if (dead === undefined) return undefined;
     const table = dead.upper[0]!;
-    return this.#room.hasRoomForRest(table.bytes - this.#deadBytes(table)) ? dead : undefined;
+    const restBytes =
+      (table.bytes - this.#deadBytes(table)) * (this.#outputBytes(dead) / table.bytes);
+    return this.#room.hasRoomForRest(restBytes) ? dead : undefined;
   }
 
   #deadBytes(table: TableMeta): number {
@@ -410,12 +429,13 @@ export class Compactor {
   #pickerInput(): PickerInput {
     const { tables, burst } = this.#options;
     const { levels, rangeDeletions } = tables.state;
+    const expansion = tables.version.plainBytes / Math.max(1, tables.version.bytes);
     return {
       levels,
       tuning: burst.pickerTuning,
       hiddenRecords: (table) => this.#hiddenRecords(table, rangeDeletions),
       deadBytes: (table) => this.#deadBytes(table),
-      replacedBytes: (table) => this.#dead.replacedBy(table),
+      replacedBytes: (table) => this.#dead.replacedBy(table) * expansion,
       // A merge of everything frees the rest, too.
       space: this.#goesOn !== undefined && this.#space === "resting" ? "busy" : this.#space,
       isBlocked: (table) => this.#damaged.has(table.id),
@@ -477,8 +497,9 @@ export class Compactor {
     const inputs = [...chosen.upper, ...chosen.lower];
     const { outputLevel } = chosen;
     const cuts = cutsOf(inputs, state.levels[outputLevel + 1] ?? [], tuning.targetTableBytes);
-    const options = this.#options.outputOptions(outputLevel, totalBytes(inputs), cuts);
+    const options = this.#options.outputOptions(outputLevel, totalPlainBytes(inputs), cuts);
     const output = { ...options, partitions: 1 };
+    const compression = this.#compression;
     const release = tables.retain([...inputs, ...chosen.newer]);
     const progress = debt.beginMerge(chosen);
     try {
@@ -496,7 +517,7 @@ export class Compactor {
         output,
         bytesPerSecond: this.#paceOf(chosen),
         mayRunApart:
-          tables.version.bytes >= APART_TABLES_MIN * tuning.targetTableBytes &&
+          tables.version.plainBytes >= APART_TABLES_MIN * tuning.targetTableBytes &&
           !this.#isSavingRoom &&
           this.#hasAmpleRoom(0),
         progress,
@@ -506,7 +527,7 @@ export class Compactor {
         return;
       }
       if (chosen.reason === "outdated" || chosen.reason === "whole")
-        this.#growth = result.bytesWritten / result.bytesRead;
+        this.#growth = { factor: result.bytesWritten / result.bytesRead, compression };
       this.#roundsWithoutJob = 0;
       this.#count++;
       this.#bytesRead += result.bytesRead;

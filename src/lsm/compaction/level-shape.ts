@@ -1,5 +1,6 @@
 /** Measures of the levels: their aims, the depth of level 0, and the work that merges have before them. Pure functions. */
-import { LEVEL_COUNT, spanOf, type TableMeta, totalBytes } from "../manifest/version-edit.ts";
+import { LEVEL_COUNT, spanOf, type TableMeta } from "../manifest/version-edit.ts";
+import { totalPlainBytes } from "../versions/plain-bytes.ts";
 import { firstTableFrom } from "../versions/run-iterator.ts";
 import type { PickerTuning } from "./compaction-pick.ts";
 
@@ -7,9 +8,9 @@ type Levels = readonly (readonly TableMeta[])[];
 
 const sums = new WeakMap<readonly TableMeta[], number>();
 
-/** The bytes of a level. A level never changes, so its tables are added up once. */
+/** The bytes of a level before compression. A level never changes, so its tables are added up once. */
 export function levelBytes(tables: readonly TableMeta[]): number {
-  const bytes = sums.get(tables) ?? totalBytes(tables);
+  const bytes = sums.get(tables) ?? totalPlainBytes(tables);
   sums.set(tables, bytes);
   return bytes;
 }
@@ -84,7 +85,7 @@ export function pendingBytes(levels: Levels, tuning: PickerTuning): number {
   let excess = 0;
   if (level0Depth(levels[0]!) >= tuning.level0Trigger) {
     excess = levelBytes(levels[0]!);
-    pending = excess + totalBytes(spanned(levels[base]!, levels[0]!));
+    pending = excess + totalPlainBytes(spanned(levels[base]!, levels[0]!));
   }
   for (let level = base; level < LEVEL_COUNT - 1; level++) {
     const bytes = levelBytes(levels[level]!) + excess;

@@ -2,8 +2,9 @@
  * How far merges are behind, and how much they have done. A running merge counts as it advances, so that neither figure waits
  * for its end.
  */
-import { type TableMeta, totalBytes, type VersionState } from "../manifest/version-edit.ts";
+import type { TableMeta, VersionState } from "../manifest/version-edit.ts";
 import type { LsmTuning } from "../tuning.ts";
+import { totalPlainBytes } from "../versions/plain-bytes.ts";
 import { type JobProgress, newProgress } from "../worker/storage-job.ts";
 import type { CompactionPick } from "./compaction-pick.ts";
 import { amplification, level0Depth, pendingBytes } from "./level-shape.ts";
@@ -72,7 +73,7 @@ export class MergeDebt {
     const progress = newProgress();
     // A table that is rewritten in its level pays no debt, and keeps to a low rate.
     if (level !== outputLevel)
-      this.#runningBytes.set(progress, totalBytes(upper) + totalBytes(lower));
+      this.#runningBytes.set(progress, totalPlainBytes(upper) + totalPlainBytes(lower));
     return progress;
   }
 

@@ -30,6 +30,7 @@ import { TableMemory } from "../table/table-memory.ts";
 import { TableReader, type TableReaderOptions } from "../table/table-reader.ts";
 import { tableIdOf, tablePath } from "../table/table-writer.ts";
 import type { LsmTuning } from "../tuning.ts";
+import { notePlainBytes } from "./plain-bytes.ts";
 import { TableHandle, Version } from "./version.ts";
 
 /** Opening a table reads its filter and index. An edit yields after it has opened tables of so many bytes. */
@@ -213,6 +214,7 @@ export class TableStore {
       pace: this.pace,
       memory: this.memory,
     });
+    notePlainBytes(table, plainBytesOf(reader.properties));
     return new TableHandle(reader, () => this.#drop(reader));
   }
 

@@ -14,7 +14,14 @@ let client: Redis;
 async function start(): Promise<void> {
   server = await DkvProcess.start({
     directory: `${root}/data`,
-    arguments: ["--appendfsync", "no", "--maxmemory-policy", "allkeys-lru"],
+    arguments: [
+      "--appendfsync",
+      "no",
+      "--maxmemory-policy",
+      "allkeys-lru",
+      "--engine-compression",
+      "none",
+    ],
   });
   client = new Redis(server.port, "127.0.0.1", { retryStrategy: () => null });
 }
