@@ -4,10 +4,10 @@
  * many worlds are played, DKV_CHECKPOINT_SEED where they begin.
  */
 
-import { NAMES_FORMAT } from "../../../src/base/record/formats.ts";
-import { decodeFooter, FOOTER_BYTES } from "../../../src/lsm/table/table-format.ts";
 import { describe, expect, test } from "bun:test";
+import { NAMES_FORMAT } from "../../../src/base/record/formats.ts";
 import { EpochTable } from "../../../src/cluster/replication/epoch-table.ts";
+import { decodeFooter, FOOTER_BYTES } from "../../../src/lsm/table/table-format.ts";
 import type { Checkpoint } from "../../../src/store/directory/checkpoint.ts";
 import { CheckpointStaging } from "../../../src/store/directory/checkpoint-staging.ts";
 import { readUsersFile, writeUsersFile } from "../../../src/store/directory/users-file.ts";
