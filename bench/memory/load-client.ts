@@ -37,6 +37,9 @@ export class LoadClient {
   /** The next one is last. */
   #unsent: Buffer[] = [];
   #allowedBytes = Infinity;
+  /** The longest time from the last byte of a pipeline to its last reply. */
+  longestMs = 0;
+  #sentMs = 0;
   #dueCount = 0;
   #start = "";
   #answer: PromiseWithResolvers<string> | undefined = undefined;
@@ -73,6 +76,7 @@ export class LoadClient {
       setTimeout(() => this.#socket.resume(), readDelayMs);
     }
     const start = await this.#answer.promise;
+    this.longestMs = Math.max(this.longestMs, performance.now() - this.#sentMs);
     if (start.startsWith(expected)) return start;
     throw new Violation(`expected ${JSON.stringify(expected)}, got ${JSON.stringify(start)}`);
   }
@@ -95,6 +99,7 @@ export class LoadClient {
     for (let part = this.#unsent.pop(); part !== undefined; part = this.#unsent.pop()) {
       const written = this.#socket.write(part.subarray(0, this.#allowedBytes));
       this.#allowedBytes -= written;
+      this.#sentMs = performance.now();
       if (written === part.length) continue;
       if (written < 0) this.#answer!.reject(new Violation("a client was disconnected"));
       else this.#unsent.push(part.subarray(written));

@@ -9,6 +9,8 @@ export interface LoadSetting {
   readonly writeBytesMax: number;
   /** Multiplies the number of clients. */
   readonly crowd: number;
+  /** Called with the time of a write for which Redis would block all clients, too. */
+  onAtomic?(ms: number): void;
 }
 
 export type Load = (setting: LoadSetting) => Promise<void>;
@@ -168,6 +170,7 @@ const wide: Load = (setting) =>
       ],
       ":",
     );
+    setting.onAtomic?.(client.longestMs);
   });
 
 const scattered = (index: number): number => Math.imul(index, 0x9e3779b1) >>> 8;

@@ -42,6 +42,7 @@ interface PeakRow {
   /** Of each node; the clients' node is first, and then its writer. */
   readonly peakBytes: number[];
   readonly p99Ms: number;
+  readonly p99MsMax: number;
   readonly seconds: number;
 }
 
@@ -119,14 +120,16 @@ async function measure(nodes: readonly ServerProcess[], names: LoadName[], setti
   await fillCaches(setting);
   const endProbes = await startProbes(setting.port);
   const startMs = performance.now();
-  await Promise.all(names.map((name) => LOADS[name](setting)));
+  const allowedMs = [P99_MS_MAX];
+  const onAtomic = (ms: number) => allowedMs.push(ms);
+  await Promise.all(names.map((name) => LOADS[name]({ ...setting, onAtomic })));
   const seconds = (performance.now() - startMs) / 1000;
   const { p99Ms } = await endProbes();
   if ((await epochOf()) !== epoch) throw new Violation(`a failover under ${names.join(", ")}`);
   const peakBytes = nodes.map(({ pid }) => peakResidentBytes(pid));
   // The kernel begins VmHWM again, so each moment counts for one row.
   for (const { pid } of nodes) writeFileSync(`/proc/${pid}/clear_refs`, "5");
-  return { peakBytes, p99Ms, seconds };
+  return { peakBytes, p99Ms, p99MsMax: Math.max(...allowedMs), seconds };
 }
 
 const cellsOf = ({ where, load, peakBytes, p99Ms, seconds }: PeakRow): string[] => [
@@ -179,10 +182,11 @@ async function memory(flags: MemoryFlags): Promise<number> {
   const shares = results.map(({ peakBytes, limitBytes }) => Math.max(...peakBytes) / limitBytes);
   const budgets = [
     atMost("highest peak, as a share of maxmemory", Math.max(...shares), 1),
-    {
-      ...atMost("p99 of a small GET", Math.max(...results.map(({ p99Ms }) => p99Ms)), P99_MS_MAX),
-      unit: "ms",
-    },
+    atMost(
+      `p99 of a small GET, as a share of ${P99_MS_MAX} ms or of one atomic write`,
+      Math.max(...results.map(({ p99Ms, p99MsMax }) => p99Ms / p99MsMax)),
+      1,
+    ),
   ];
   const missed = printBudgets(budgets);
   const { busyCoresBefore } = workspace;

@@ -46,7 +46,7 @@ describe("cursorAt reads what strtoul() reads", () => {
 describe("KeyList", () => {
   function replyOf(keys: readonly Buffer[]): string {
     const list = new KeyList(new SlabPool(0), []);
-    for (const key of keys) list.add(key);
+    for (const key of keys) list.add({ bytes: key, start: 0, end: key.length });
     const writer = new ReplyWriter();
     list.reply(writer);
     let text = "";

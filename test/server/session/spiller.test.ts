@@ -1,6 +1,8 @@
 /** When sessions are spilled, on a clock that the test moves. */
+
 import { expect, spyOn, test } from "bun:test";
 import { DiskError } from "../../../src/base/errors.ts";
+import * as queues from "../../../src/base/net/socket-queues.ts";
 import { FakeClients } from "../../support/fake-clients.ts";
 import { memorySpill } from "../../support/memory-spill.ts";
 import { takeMemory } from "../../support/taken-memory.ts";
@@ -191,4 +193,22 @@ test("a command that was spilled before gets time at its next wait, even in a cr
   session.memory.wasSpilled = true;
   session.onData(Buffer.from(`*1\r\n$${2 * MIB}\r\nv`));
   expect([slow.state, fresh.state, session.state]).toEqual(["upload", "upload", "input"]);
+});
+
+test("an upload is not slow while this server has yet to read its bytes", async () => {
+  const { begin, pass, spill } = setUp();
+  using _ = spyOn(queues, "unreadBytes").mockReturnValue(1);
+  for (let count = 0; count < 2; count++) begin(9 * MIB);
+  await pass(1000);
+  expect(spill.writtenBytes).toBe(0);
+});
+
+test("an upload takes turns with other sockets, and its last chunk waits on the disk, too", async () => {
+  const { begin, pass } = setUp();
+  const [first] = [begin(2 * MIB), begin(9 * MIB), begin(9 * MIB)];
+  await pass(300);
+  first.onData(Buffer.alloc(2 * MIB - 50_000));
+  expect(first.reader.flow).toBe("paused");
+  await pass(50);
+  expect([first.reader.flow, first.onData(Buffer.alloc(50_001))]).toEqual(["ahead", false]);
 });
