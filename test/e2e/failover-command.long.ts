@@ -30,6 +30,13 @@ test("FAILOVER refuses a replica, an unknown target and FORCE", async () => {
   expect(await ask(first, `${to(second)} TIMEOUT 9 FORCE`)).toContain("would lose acknowledged");
 });
 
+test("the next command of the same turn finds the failover in progress", async () => {
+  const lines = ["MULTI", "FAILOVER", "FAILOVER", "FAILOVER ABORT", "EXEC"];
+  const replies = await first.pipeline(lines.map((line) => line.split(" ")));
+  expect(`${replies.at(-1)}`).toMatch(/^OK,.*already in progress.*,OK$/);
+  expect(await ask(first, "ROLE")).toStartWith("master");
+});
+
 test("ABORT and TIMEOUT end the wait for a target that lacks a write", async () => {
   const callsOff = () => first.output.split("was called off").length - 1;
   second.signal("SIGSTOP");
@@ -63,4 +70,12 @@ test("the map has no dead writer, although its session lasts", async () => {
   await first.kill();
   await untilSays(third, "CLUSTER SHOW SLOTS", new RegExp(`^0,16383,[\\d.]+,${third.port},`));
   expect(await ask(third, "CLUSTER SHOW SLOTS")).not.toContain(`,${first.port},`);
+});
+
+test("FAILOVER refuses a replica that has just died", async () => {
+  first.launch();
+  await untilLeads(third);
+  await first.kill();
+  await untilSays(third, "INCR m", /^\d/);
+  expect(await ask(third, to(first))).toContain("is not online");
 });

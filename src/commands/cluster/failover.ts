@@ -5,18 +5,24 @@
 import { CommandError } from "../../base/reply-errors.ts";
 import { comparePriorities, LAST_RESORT } from "../../base/slots/replica-priority.ts";
 import type { ReplicaStatus } from "../../cluster/replication-status.ts";
-import type { Topology } from "../../cluster/topology.ts";
 import {
   integerArgument,
   isWord,
   NOT_AN_INTEGER,
   SYNTAX_ERROR,
 } from "../../execution/arguments.ts";
-import { audienceOf, shardedCluster } from "../../execution/cluster-context.ts";
+import {
+  audienceOf,
+  type ClusterContext,
+  shardedCluster,
+} from "../../execution/cluster-context.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import type { Request } from "../../resp/request.ts";
 
 const NO_REPLICAS = "ERR FAILOVER requires connected replicas.";
+
+/** The handover that a node has answered with OK, and begins after this turn of the event loop. */
+const accepted = new WeakMap<ClusterContext, FailoverOptions>();
 
 interface FailoverOptions {
   target?: { readonly host: string; readonly port: number };
@@ -56,12 +62,15 @@ function forceRefusal({ target, timeoutMs }: FailoverOptions): string {
 /** Returns the target, or of the members with the best priority the one with most of the log. */
 function successorOf(
   replicas: readonly ReplicaStatus[],
-  topology: Topology,
+  cluster: ClusterContext,
   options: FailoverOptions,
 ): string {
   const { target } = options;
-  const isReady = ({ isMember, state }: ReplicaStatus) => isMember && state === "online";
-  const priorityOf = ({ nodeId }: ReplicaStatus) => topology.priorityOf(nodeId);
+  // A dead replica counts as online for some seconds. The set would have no writer after a handover to it.
+  const linked = new Set(cluster.links().map(({ nodeId }) => nodeId));
+  const isReady = ({ nodeId, isMember, state }: ReplicaStatus) =>
+    isMember && state === "online" && linked.has(nodeId);
+  const priorityOf = ({ nodeId }: ReplicaStatus) => cluster.topology.value.priorityOf(nodeId);
   const [best] = replicas
     .filter(isReady)
     .sort((a, b) => comparePriorities(priorityOf(a), priorityOf(b)) || b.durable - a.durable);
@@ -90,10 +99,11 @@ function failover({ server, client, request, reply }: CommandContext): void {
       "ERR FAILOVER not allowed in cluster mode. Use CLUSTER FAILOVER command instead.",
     );
   const status = cluster?.replication.status(audienceOf(client, config));
-  const isUnderWay = status?.admission === "paused";
+  const isUnderWay =
+    cluster !== undefined && (accepted.has(cluster) || status?.admission === "paused");
   if (request.count === 2 && isWord(request, 1, "abort")) {
     if (!isUnderWay) throw new CommandError("ERR No failover in progress.");
-    clock.immediate(() => cluster?.abortHandover());
+    if (!accepted.delete(cluster)) clock.immediate(() => cluster.abortHandover());
     reply.ok();
     return;
   }
@@ -102,11 +112,16 @@ function failover({ server, client, request, reply }: CommandContext): void {
   if (isUnderWay) throw new CommandError("ERR FAILOVER already in progress.");
   if (!status.isServing)
     throw new CommandError("ERR FAILOVER is not valid when server is a replica.");
-  const successor = successorOf(status.replicas, cluster.topology.value, options);
+  const successor = successorOf(status.replicas, cluster, options);
   if (status.coordination !== "connected")
     throw new CommandError("CLUSTERDOWN the coordinator cannot be reached now");
+  accepted.set(cluster, options);
   // A handover closes the open frame, which no unit may do.
-  clock.immediate(() => cluster.handOver(successor, options.timeoutMs));
+  clock.immediate(() => {
+    if (accepted.get(cluster) !== options) return;
+    accepted.delete(cluster);
+    cluster.handOver(successor, options.timeoutMs);
+  });
   reply.ok();
 }
 
