@@ -164,6 +164,7 @@ test(
     await ask(await fixture.connect(), "CLUSTER NODES");
     expect(await countMoved(guided)).toBe(8);
     expect(await countMoved([byGuess.get(1)![0]!, ...guided])).toBe(13);
+    expect(await countMoved([...guided, byGuess.get(1)![0]!])).toBe(9);
   },
   TIMEOUT_MS,
 );
