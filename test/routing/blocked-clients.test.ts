@@ -126,6 +126,11 @@ describe.each(KINDS)("clients that wait, by %s", (kind) => {
     await ask(admin, `XNACK ${here} g FAIL IDS 2 0-7 0-${last}`);
     const replies = await ask(admin, read("CLAIM 900000"), read("CLAIM 900000 BLOCK 0"));
     expect(replies.map((reply) => `${reply.match(/^0-\d+/gm)}`)).toEqual(["0-7", `0-${last}`]);
+    // The first entry is idle again at each call, and fills COUNT.
+    const age = (id: number, ms: number) => `XCLAIM ${here} g c 0 0-${id} TIME ${ms} JUSTID`;
+    await ask(admin, age(last, 1));
+    const rounds = new Array(6).fill([age(1, 2), read("CLAIM 90000000 COUNT 1")]).flat();
+    expect(`${await ask(admin, ...rounds)}`).toContain(bulk(`0-${last}`));
   }, 60_000);
 
   test("readers and consumers of a stream wait through any node", async () => {

@@ -273,21 +273,24 @@ const claim = (context: CommandContext, stream: Stream): number => {
   const { entries, group, idleEntries } = stream;
   const { pending } = group;
   const { nowMs } = store;
-  const nameOf = () =>
+  const name = () =>
     Bun.hash.wyhash(
       request.latin1(options.groupAt),
       Bun.hash.wyhash(stream.copyKey(), BigInt(store.database)),
     );
   let count = 0;
-  idleEntries.claim(group, nowMs - options.claimIdleMs, nameOf, (id) => {
-    if (!entries.find(id)) return true;
+  const hasEnough = () => count >= options.count || (count > 0 && hasWrittenEnough(context));
+  const take = (id: StreamId): boolean => {
+    if (!entries.find(id)) return false;
     if (count === 0) enterConsumer(context, options.groupAt + 1);
     pending.find(id);
     replyClaimed(reply, entries, nowMs - pending.deliveredMs, pending.deliveries);
     group.assign(id, nowMs, oneMoreDelivery(pending.deliveries));
     group.consumer.activeMs = nowMs;
-    return ++count < options.count && !hasWrittenEnough(context);
-  });
+    count++;
+    return true;
+  };
+  idleEntries.claim(group, nowMs, options.claimIdleMs, { name, take, hasEnough });
   options.earliestMs = Math.min(options.earliestMs, idleEntries.earliestMs);
   return count;
 };

@@ -22,6 +22,8 @@ import type { ElementsMissing, ResolvedArguments } from "./elements-missing.ts";
 export const UNBLOCKED = "UNBLOCKED client unblocked via CLIENT UNBLOCK";
 /** Longer timeouts than a timer can hold are none. */
 const TIMER_MS_MAX = 2 ** 31 - 1;
+/** How often a wait whose retry is due checks whether it has become the first of its group. */
+const STANDBY_MS = 200;
 
 /** The parts of a wait that stay the same when it goes on at another node. */
 export interface WaitTerms {
@@ -305,7 +307,21 @@ export class BlockedClients {
   #retryAfter(wait: Wait | StandIn, ms: number | undefined): void {
     if (ms === undefined) return;
     wait.retry?.cancel();
-    wait.retry = this.#clock.after(ms, () => this.#wake(wait));
+    wait.retry = this.#clock.after(ms, () => {
+      if (this.#isFirstOfGroup(wait)) this.#wake(wait);
+      else this.#retryAfter(wait, STANDBY_MS);
+    });
+  }
+
+  /** One client looks for its whole group. If it finds something it writes the key, and that serves the others. */
+  #isFirstOfGroup(wait: Wait | StandIn): boolean {
+    return wait.keys.values().some(
+      (key) =>
+        this.#queues
+          .get(key)!
+          .values()
+          .find(({ group }) => group === wait.group) === wait,
+    );
   }
 
   /** The session runs the command once `reason` has resolved. */
