@@ -79,3 +79,7 @@ test("ByteSpool keeps its bytes in memory if a write fails", () => {
   expect([spool.spill(), file.hasRoom(), file.usedBytes]).toEqual([false, false, 0]);
   expect(spool.shift().equals(NOISE)).toBe(true);
 });
+
+test("SpillFile takes no more than max-spill", () => {
+  expect(new ByteSpool(memorySpill(MIB / 4)).write(NOISE)).toBe(MIB / 4);
+});

@@ -81,3 +81,11 @@ test.each([
     expect(guard.fullCollections).toBe(expected);
   },
 );
+
+test("MemoryGuard tries young collections next to the budget, too", () => {
+  const { guard, state, lookAt } = guardOf();
+  state.afterYoung = state.afterFull = 940;
+  lookAt(940);
+  for (let count = 0; count < 5; count++) lookAt(state.resident + 16);
+  expect([guard.youngCollections, guard.fullCollections]).toEqual([5, 1]);
+});
