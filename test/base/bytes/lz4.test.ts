@@ -64,3 +64,9 @@ test("decompressLz4 refuses the damaged blocks that a plain decoder refuses", ()
     );
   }
 });
+
+test("decompressLz4 refuses blocks that exceed its memory", () => {
+  const longMatch = Uint8Array.of(0x1f, 0, 1, 0, ...new Uint8Array(4000).fill(255), 0, 0);
+  expect(decompressLz4(longMatch, 20 + 4000 * 255)).toBeUndefined();
+  expect(decompressLz4(new Uint8Array(1 << 20), 100)).toBeUndefined();
+});

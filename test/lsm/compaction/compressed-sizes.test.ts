@@ -67,3 +67,12 @@ test("compression that is turned on again frees a disk that plain tables have fi
   await change("lz4");
   expect(lsm.bytes).toBeLessThan(MIB / 4);
 });
+
+test("a merge that unpacks its tables waits for room for their plain form", async () => {
+  const { lsm, fileSystem, merges, change } = await fill(4 * MIB, 5);
+  fileSystem.capacityBytes = fileSystem.usedBytes + 2 * MIB;
+  merges.length = 0;
+  await change("none");
+  await lsm.compactAll();
+  expect([merges, lsm.lacksRoom]).toEqual([[], true]);
+});

@@ -2,6 +2,10 @@
 import { expect, test } from "bun:test";
 import { RecordType } from "../../../src/base/record/record.ts";
 import { STORED_SLOT_COUNT } from "../../../src/base/slots/database.ts";
+import type { CompactionPick, PickerInput } from "../../../src/lsm/compaction/compaction-pick.ts";
+import { rewrite } from "../../../src/lsm/compaction/dead-picker.ts";
+import { RunningJobs } from "../../../src/lsm/compaction/running-jobs.ts";
+import type { TableMeta } from "../../../src/lsm/manifest/version-edit.ts";
 import { SimRandom } from "../../sim/random.ts";
 import { ArenaBuilder, keyOf, queryOf, valueTextOf } from "../../support/arena.ts";
 import { MemoryFileSystem } from "../../support/memory-file-system.ts";
@@ -78,4 +82,13 @@ test.each([1, 2, 3])(
 
 test("merges run one at a time on a disk with little room", async () => {
   expect(await play(1, 4 << 20)).toBe(1);
+});
+
+test("a job waits while another one runs in a gap between its tables", () => {
+  const tableAt = (at: number) => ({ minPosition: at, maxPosition: at }) as TableMeta;
+  const inner = rewrite(6, tableAt(2), "whole");
+  const outer: CompactionPick = { ...inner, level: 5, upper: [tableAt(1), tableAt(3)] };
+  const running = new RunningJobs();
+  running.add(inner);
+  expect(running.pickBeside({} as PickerInput, () => outer)).toBeUndefined();
 });
