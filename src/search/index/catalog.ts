@@ -12,7 +12,8 @@ import type { VectorSpec } from "../vectors/vector-spec.ts";
 export const FIELDS_MAX = 256;
 export const WEIGHT_MAX = 1e6;
 const INDEXES_MAX = 4096;
-const DELETIONS_MAX = 256;
+/** FLUSHALL deletes all indexes at once. Another set would bring back each one whose deletion is forgotten. */
+const DELETIONS_MAX = INDEXES_MAX + 256;
 const CATALOG_BYTES_MAX = 8 << 20;
 
 /** In the order of FT.INFO. */

@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, expect, setDefaultTimeout, spyOn, test } from "bun:test";
 import { SEARCH_FORMAT } from "../../../src/base/record/formats.ts";
 import { parseDefinition } from "../../../src/commands/search/schema.ts";
-import { type CatalogEntry, checkCatalog } from "../../../src/search/index/catalog.ts";
+import { type CatalogEntry, checkCatalog, isDeletion } from "../../../src/search/index/catalog.ts";
 import { checkIndexes } from "../../../src/search/index/check-indexes.ts";
 import { indexesOf } from "../../../src/search/index/indexes.ts";
 import { SearchIndex } from "../../../src/search/index/search-index.ts";
@@ -84,6 +84,22 @@ test("a catalog is the same after a restart, with more changes than are appended
       stamp: 1000 + number,
     });
   const { catalog } = indexesOf(fixture.store);
+  await fixture.reopen();
+  await fixture.run((store) => expect(indexesOf(store).catalog).toEqual(catalog));
+});
+
+test("hundreds of indexes stay dropped after FLUSHALL, when another set offers them again", async () => {
+  const entries = tenants(400);
+  await merge(...entries);
+  await fixture.run((store) => indexesOf(store).dropAll());
+  await merge(...entries);
+  expect(indexesOf(fixture.store).all.length).toBe(0);
+});
+
+test("a forgotten deletion does not return after a restart", async () => {
+  await merge(...Array.from({ length: 5000 }, (_, at) => ({ name: `old${at}`, stamp: 2000 + at })));
+  const { catalog } = indexesOf(fixture.store);
+  expect(catalog.filter(isDeletion)).toHaveLength(4352);
   await fixture.reopen();
   await fixture.run((store) => expect(indexesOf(store).catalog).toEqual(catalog));
 });
