@@ -21,7 +21,7 @@ export const ABANDONED = new Refusal("ERR the client has gone");
 
 export interface QueryWork<T> {
   readonly timeoutMs: number;
-  /** Called within a unit. The first step waits until it is true. */
+  /** Called in each unit. The steps wait while it is false. */
   isReady?(): boolean;
   steps(memory: QueryMemory): Steps<T>;
   /** Called in each later unit, before its steps. Throws if the query cannot continue. */
@@ -52,7 +52,7 @@ class QueryRun<T> {
   readonly #endMs: number;
   readonly #work: QueryWork<T>;
   #stepCount = 0;
-  hasBegun = false;
+  isReady = false;
   #due: IteratorResult<JobStep, T> = { value: undefined };
 
   constructor(context: CommandContext, work: QueryWork<T>) {
@@ -75,8 +75,8 @@ class QueryRun<T> {
   advance(): boolean {
     const { clock } = this.#context.server;
     if (clock.monotonicMs() > this.#endMs) throw TIMED_OUT;
-    this.hasBegun ||= this.#work.isReady?.() ?? true;
-    if (!this.hasBegun) return false;
+    this.isReady = this.#work.isReady?.() ?? true;
+    if (!this.isReady) return false;
     for (let count = 0; this.#due.done !== true; count++) {
       if (count === TURN_STEPS || (count > 0 && this.#isLate())) return false;
       if (this.memory.isShort || !attempt(this.#due.value)) return false;
@@ -104,7 +104,7 @@ async function finishInTurns<T>(
   try {
     for (let isDone = false; !isDone; ) {
       if (run.memory.isShort && !client.isClosed) await run.memory.grow();
-      if (!run.hasBegun) await new Promise<void>((resolve) => server.clock.after(WAIT_MS, resolve));
+      if (!run.isReady) await new Promise<void>((resolve) => server.clock.after(WAIT_MS, resolve));
       await store.nextTurn();
       if (client.isClosed) throw ABANDONED;
       await store.runUnit(() => {

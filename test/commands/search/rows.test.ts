@@ -170,18 +170,28 @@ test("a long text is indexed up to the limit of terms", async () => {
   expect(await ask("FT.SEARCH books 16999 NOCONTENT")).toEqual([1, "book"]);
 });
 
-test("a long text in a transaction that has written much is found afterwards, by both its indexes", async () => {
+test("a long text in a transaction that has written much is found meanwhile and afterwards, by both its indexes", async () => {
   const text = Array.from({ length: 17_000 }, (_, at) => at).join(" ");
   for (const name of ["tomes", "volumes"])
     await ask(`FT.CREATE ${name} PREFIX 1 tome SCHEMA t TEXT NOSTEM`);
+  const other = await RawConnection.open(server.port);
+  for (const key of ["tome1", "tome2"]) await askValue(other, "HSET", key, "t", "8");
   await ask("MULTI");
   for (let at = 0; at < 90; at++)
     await askValue(connection, "SET", `pad${at}`, "x".repeat(100_000));
   await askValue(connection, "HSET", "tome1", "t", text);
   await ask("HSET tome2 t 7");
-  expect(await ask("EXEC")).toHaveLength(92);
+  // The pause stops the sweep, and so many words take several turns.
+  await ask("CLIENT PAUSE 100000 WRITE");
+  const union = text.split(" ", 1500).join("|");
+  const meanwhile = askValue(other, "FT.SEARCH", "tomes", union, "LIMIT", "0", "0");
+  expect(await ask("EXEC")).toHaveLength(93);
+  for (let turn = 0; turn < 300; turn++) await ask("PING");
+  await ask("CLIENT UNPAUSE");
   for (const name of ["tomes", "volumes"])
     expect(await ask(`FT.SEARCH ${name} 7 NOCONTENT`)).toEqual([2, "tome2", "tome1"]);
+  expect(await meanwhile).toEqual([2]);
+  other.close();
 });
 
 test("FT.INFO names the last document that was left out, also after a restart", async () => {
