@@ -33,7 +33,7 @@ import {
   wordRanges,
 } from "./conditions.ts";
 import { ANY_ORDER, joinedInOrder, slopOf } from "./nearness.ts";
-import { requireEmptyValues, ValueParser } from "./value-parser.ts";
+import { ValueParser } from "./value-parser.ts";
 
 /** Factors and ranges of terms together, and the bytes of words with parameters filled in. */
 const PARTS_MAX = 32_768;
@@ -78,8 +78,6 @@ class QueryParser {
   readonly #clauses: VectorClause[] = [];
   /** The factors of each intersection that has no order of its own yet. */
   readonly #factors = new Map<QueryCondition | undefined, readonly QueryCondition[]>();
-  /** The fields of words that name none. */
-  #defaultFields: Fields = [];
   #partCount = 0;
 
   constructor(source: string, definition: IndexDefinition, settings: QuerySettings) {
@@ -95,10 +93,10 @@ class QueryParser {
 
   parse(): ParsedQuery {
     const { inFields } = this.#settings;
-    this.#defaultFields = this.#definition.fields.filter(
+    const defaultFields = this.#definition.fields.filter(
       ({ type, name }) => type === "TEXT" && inFields?.includes(name) !== false,
     );
-    const condition = this.#peek() === undefined ? undefined : this.#union(this.#defaultFields);
+    const condition = this.#peek() === undefined ? undefined : this.#union(defaultFields);
     const nearest = this.#text.take("=>") ? this.#nearest() : undefined;
     this.#text.expectEnd();
     return { condition: condition ?? NOTHING, nearest, clauses: this.#clauses };
@@ -194,7 +192,6 @@ class QueryParser {
   }
 
   #ofQuoted(fields: Fields, quoted: string): QueryCondition | undefined {
-    if (quoted === "" && fields !== this.#defaultFields) requireEmptyValues(fields);
     // Libraries escape punctuation in queries, and mostly not in documents.
     const readings = new Set([quoted, withoutEscapes(quoted)]);
     return joined(

@@ -33,14 +33,6 @@ const HIGHEST: NumberBound = { value: Infinity, isExcluded: false };
 /** These tune Redis's graph, and change no result here. */
 const IGNORED_SETTINGS = ["EPSILON", "HYBRID_POLICY", "BATCH_SIZE"];
 
-/** Without INDEXEMPTY, a query for "" would miss the documents that have it. */
-export function requireEmptyValues(fields: readonly IndexField[]): void {
-  if (!fields.some(({ flags }) => flags.includes("INDEXEMPTY")))
-    throw new CommandError(
-      "Use `INDEXEMPTY` in field creation in order to index and query for empty strings",
-    );
-}
-
 export class ValueParser {
   readonly #text: QueryText;
   readonly #lookUp: (name: string) => string | undefined;
@@ -120,14 +112,13 @@ export class ValueParser {
     const pattern = this.wildcard();
     if (pattern !== undefined)
       return wildcardRanges(TermKind.TAG, [field], tagOf(pattern, field))[0]!;
-    const affix = this.affix(() => tagOf(this.termParameter() ?? this.#literalTag(field), field));
+    const affix = this.affix(() => tagOf(this.termParameter() ?? this.#literalTag(), field));
     return affixRange(TermKind.TAG, field.number, affix);
   }
 
-  #literalTag(field: IndexField): string {
+  #literalTag(): string {
     const tag = this.#text.quoted() ?? (this.#text.until("{|}*") || undefined);
     if (tag === undefined) throw this.#text.error();
-    if (tag === "") requireEmptyValues([field]);
     return withoutEscapes(tag);
   }
 

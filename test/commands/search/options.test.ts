@@ -9,9 +9,6 @@ import { nextValue, RawConnection } from "../../support/raw-connection.ts";
 
 setDefaultTimeout(120_000);
 
-const NEEDS_INDEXEMPTY =
-  "-Use `INDEXEMPTY` in field creation in order to index and query for empty strings";
-
 let server: ManagedDkv;
 let connection: RawConnection;
 
@@ -65,8 +62,8 @@ test.each([
   [`h "@k:{w'$p'}" PARAMS 2 p a\\*?`, "h1"],
   ["h red GEOFILTER g 8 50.1 20 KM", "h1"],
   ["h red GEOFILTER n 8 50 20 km", "-Bad arguments for GEOFILTER: expected a GEO field"],
-  [`h '@k:{""}' DIALECT 2`, NEEDS_INDEXEMPTY],
-  [`h '@t:""' DIALECT 2`, NEEDS_INDEXEMPTY],
+  [`h '@k:{ab|""}' DIALECT 2`, "h2"],
+  [`h '@t:""' DIALECT 2`, ""],
   ["d hauses", "d1"],
   ["d walk", ""],
   ["d 'hauses alt' SLOP 0", "d1"],
