@@ -46,6 +46,18 @@ test("the types of JSON values and the last failure come from other sets", async
   expect(info).toContain(keys[3]!);
 });
 
+test("a set sends the fields of hashes to a node of 0.7.0, which knows no encoded ones", async () => {
+  const { keys } = fixture.cluster.writer(0).server.context.cluster!;
+  const askSets = keys.askSets.bind(keys);
+  const asked = spyOn(keys, "askSets").mockImplementation((asker, [name, question], count) =>
+    askSets(asker, [name!, `${question}`.replace(',"readsValues":true', "")], count),
+  );
+  await ask(client, "FT.SEARCH pair *");
+  const answers = await asked.mock.results.at(-1)!.value;
+  asked.mockRestore();
+  expect(`${answers}`).toContain('"fields":[["t","a"]]');
+});
+
 test("FT.TAGVALS has the tags of all sets, each once", async () => {
   const writes = [0, 1].map((set) => `HSET ${fixture.cluster.keyOf(set, 0, "t:")} t a,${set}`);
   await ask(client, "FT.CREATE tagged PREFIX 1 t: SCHEMA t TAG", ...writes);

@@ -19,6 +19,7 @@ const MEMORY_PARTS = [
   "memtable",
   "block_cache",
   "images",
+  "search_caches",
   "tables",
   "clients",
   "heap",

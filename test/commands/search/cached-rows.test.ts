@@ -82,6 +82,11 @@ test("a range finds any number of an array, and a sort goes by the first", async
   ]);
 });
 
+test("INFO has the bytes of the columns", async () => {
+  await ask("FT.AGGREGATE HASH * LOAD 1 n");
+  expect(await ask("INFO dkv")).toMatch(/memory_search_caches:\d{4}/);
+});
+
 test("a hash is shown in RESP3 as its fields are", async () => {
   await ask("HELLO 3");
   expect(await ask("FT.SEARCH HASH @kind:{a}")).toEqual(

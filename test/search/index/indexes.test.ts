@@ -12,7 +12,14 @@ import { FILLED } from "../../../src/store/types/streams/index-root.ts";
 import { SimRandom } from "../../sim/random.ts";
 import { MOVE, Mover } from "../../store/slot-mover.ts";
 import { StoreFixture } from "../../store/store-support.ts";
-import { createIndex, onIndex, putHash, search, sweepUntil } from "../search-support.ts";
+import {
+  createIndex,
+  onIndex,
+  putHash,
+  search,
+  searchInUnit,
+  sweepUntil,
+} from "../search-support.ts";
 
 setDefaultTimeout(120_000);
 
@@ -45,6 +52,31 @@ test("a unit that is taken back leaves no entry, and no dropped index", async ()
     expect(await search(store, ["@tags:{a}", "NOCONTENT"])).toEqual([1, ["kept"]]);
   }
 });
+
+test.each([
+  ["a sort value", 0, "2 first"],
+  ["an expiry", 1, "1 second"],
+])(
+  "a query in a unit that is taken back does not make the caches forget %s",
+  async (_, expiry, expected) => {
+    const words = "* SORTBY n NOCONTENT LIMIT 0 1".split(" ");
+    // The sweep would remove the expired document.
+    store.keepsExpired = true;
+    await put("first", { n: 1 }, expiry);
+    await put("second", { n: 2 });
+    const aborted = store.runUnit(() => {
+      putHash(store, "first", { n: 3 });
+      store.indexes.settle();
+      searchInUnit(store, words);
+      throw new Error("aborted");
+    });
+    await expect(aborted).rejects.toThrow("aborted");
+    await store.runUnit(() => {
+      const { total, rows } = searchInUnit(store, words);
+      expect(`${total} ${rows[0]!.key}`).toBe(expected);
+    });
+  },
+);
 
 test.each([2, 4, 5, 6, 7, 8, 12])(
   "a query finds a document that moves within its range at step %d, and none that has left it",

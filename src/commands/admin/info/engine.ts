@@ -149,6 +149,7 @@ export function dkvFields(server: ServerContext): InfoField[] {
     ["memory_memtable", memory.memtable],
     ["memory_block_cache", memory.blockCache],
     ["memory_images", memory.images],
+    ["memory_search_caches", server.store.caches.derived.usedBytes],
     ["memory_tables", memory.tables],
     ["memory_clients", memory.clients],
     ["memory_large_values", server.account.heldBytes],
