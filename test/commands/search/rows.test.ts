@@ -184,7 +184,7 @@ test("a long text in a transaction that has written much is found meanwhile and 
   // The pause stops the sweep, and so many words take several turns.
   await ask("CLIENT PAUSE 100000 WRITE");
   const union = text.split(" ", 1500).join("|");
-  const meanwhile = askValue(other, "FT.SEARCH", "tomes", union, "LIMIT", "0", "0");
+  const meanwhile = askValue(other, ...`FT.SEARCH tomes ${union} LIMIT 0 0 TIMEOUT 0`.split(" "));
   expect(await ask("EXEC")).toHaveLength(93);
   for (let turn = 0; turn < 300; turn++) await ask("PING");
   await ask("CLIENT UNPAUSE");
