@@ -87,20 +87,23 @@ class Transfer implements RdbReceiver {
     return !this.isOver && !this.#client.isClosing && !this.#client.hasEnded;
   }
 
-  async take(chunk: Buffer): Promise<void> {
+  async take(chunk: Buffer, signal?: AbortSignal): Promise<void> {
     this.#held.push(chunk);
     this.#takenBytes += chunk.length;
-    if (this.#takenBytes > HELD_BYTES_MAX) await this.#send(this.#held.splice(0));
+    if (this.#takenBytes > HELD_BYTES_MAX) await this.#send(this.#held.splice(0), signal);
   }
 
-  async finish(): Promise<void> {
-    await this.#send([...this.#held, this.#mark]);
+  async finish(signal?: AbortSignal): Promise<void> {
+    await this.#send([...this.#held, this.#mark], signal);
     this.isOver = true;
   }
 
-  async #send(pieces: readonly Buffer[]): Promise<void> {
+  async #send(pieces: readonly Buffer[], signal: AbortSignal | undefined): Promise<void> {
     const { outbox } = this.#client;
-    const hasRoom = (): boolean => outbox.isEmpty || !outbox.isBlocked;
+    const hasRoom = (): boolean => {
+      signal?.throwIfAborted();
+      return outbox.isEmpty || !outbox.isBlocked;
+    };
     for (const piece of pieces) {
       if (!(await waitWhileWanted(this.#clock, this, hasRoom, STALL_MS_MAX)))
         throw new ExportError("the client has stopped reading");

@@ -23,6 +23,8 @@ const WANTED_POLL_MS = 100;
 const CATCH_UP_MS_MAX = 30_000;
 /** An export may use the room that min-free-disk keeps free, but for this: it is a way to leave a full disk. */
 const SPARE_DISK_BYTES = 16 << 20;
+const GIVES_WAY =
+  "writes need the disk space that the export holds: free some space, or try again while less is written";
 
 export interface SnapshotExportParts {
   readonly fileSystem: FileSystem;
@@ -37,9 +39,10 @@ export interface SnapshotExportParts {
 export interface RdbReceiver {
   /** False after a client has left, and while the server stops. */
   readonly isWanted: boolean;
-  take(chunk: Buffer): Promise<void>;
+  /** A wait for a client ends with the reason of `signal`. */
+  take(chunk: Buffer, signal?: AbortSignal): Promise<void>;
   /** Called after the last chunk of a complete file. */
-  finish(): Promise<void>;
+  finish(signal?: AbortSignal): Promise<void>;
 }
 
 /** Returns false if `isDone` has stayed false for `limitMs`. Throws ExportError when the file is no longer wanted. */
@@ -99,6 +102,8 @@ export class SnapshotExports {
     await one.end();
     processMemory.lentBytes = 0;
     await this.#removeSnapshot();
+    // Any earlier, writes would be refused for space that is about to be free.
+    server.store.housekeeping.disk.hold("export", undefined);
     removed.resolve();
     return problem;
   }
@@ -116,14 +121,14 @@ class SnapshotExport {
   readonly #receiver: RdbReceiver;
   readonly #ticker: { cancel(): void };
   #child: Child | undefined = undefined;
-  #hasGivenWay = false;
+  readonly #givingWay = new AbortController();
 
   constructor(parts: SnapshotExportParts, server: ServerContext, receiver: RdbReceiver) {
     this.#parts = parts;
     this.#server = server;
     this.#receiver = receiver;
     this.#ticker = parts.clock.every(WANTED_POLL_MS, () => {
-      if (!receiver.isWanted || this.#hasGivenWay) this.#child?.kill();
+      if (!receiver.isWanted || this.#givingWay.signal.aborted) this.#child?.kill();
     });
   }
 
@@ -134,24 +139,21 @@ class SnapshotExport {
     if (isFunctionsOnly) flags.push("--functions-only");
     const child = startChild(["export", ...flags, "--", snapshot, "-"]);
     this.#child = child;
+    const { signal } = this.#givingWay;
     try {
-      for await (const chunk of child.output) await this.#receiver.take(chunk);
+      for await (const chunk of child.output) await this.#receiver.take(chunk, signal);
     } finally {
       checkWanted(this.#receiver);
     }
     const { isSuccess, errors } = await child.ended;
-    if (!isSuccess && this.#hasGivenWay)
-      throw new ExportError(
-        "writes need the disk space that the export holds: free some space, or try again while less is written",
-      );
+    if (!isSuccess) signal.throwIfAborted();
     if (!isSuccess) throw new ExportError(errors || "the child process has failed");
     for (const line of errors.split("\n")) if (line !== "") this.#parts.logger.warn({}, line);
-    await this.#receiver.finish();
+    await this.#receiver.finish(signal);
   }
 
   /** Resolves when the child has ended. */
   async end(): Promise<void> {
-    this.#server.store.housekeeping.disk.hold("export", undefined);
     this.#ticker.cancel();
     this.#child?.kill();
     await this.#child?.ended;
@@ -184,7 +186,7 @@ class SnapshotExport {
         throw new ExportError("this node is behind its writer, or busy: try again");
     } while (!isReady());
     server.store.housekeeping.disk.holdSnapshot(() => {
-      this.#hasGivenWay = true;
+      this.#givingWay.abort(new ExportError(GIVES_WAY));
       this.#child?.kill();
     });
     await writeSnapshot(server.store.snapshotFiles(), {
