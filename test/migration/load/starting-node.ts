@@ -65,8 +65,11 @@ export class StartingNode {
   }
 
   #logger(): RootLogger {
-    const write = (mark: string) => (fields: LogFields, message: string) =>
-      void this.lines.push(`${mark}${message} ${JSON.stringify(fields)}`);
+    const write = (mark: string) => (fields: LogFields, message: string) => {
+      // Stalls depend on the machine's load.
+      if (message.startsWith("the event loop stalled")) return;
+      this.lines.push(`${mark}${message} ${JSON.stringify(fields)}`);
+    };
     const nothing = () => undefined;
     const logger: RootLogger = {
       ...{ debug: nothing, info: write(""), warn: write("!"), error: write("!") },
