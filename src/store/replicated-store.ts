@@ -79,6 +79,11 @@ export class ReplicatedStore {
     return replica;
   }
 
+  /** True if the last flush found no room. */
+  get isDiskFull(): boolean {
+    return this.#opened.parts.segments.isDiskFull;
+  }
+
   get facts(): LogFacts {
     const { log } = this;
     return {

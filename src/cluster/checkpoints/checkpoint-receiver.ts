@@ -187,7 +187,6 @@ export class CheckpointReceiver {
       this.#isDropping = false;
       logger.warn(fields, "dropped its outdated data to make room for a checkpoint");
     });
-    // The log stays busy while a flush has no room.
     if (!this.#isDropping) this.#refuse(from, offer, { reason: "disk", lackingBytes });
   }
 

@@ -61,6 +61,8 @@ export interface ReplicatedLog {
   follow(commit: number, last: number): Promise<void>;
   /** Replaces all data by the checkpoint, durably. Returns the new extent of the log, all of it committed. */
   install(checkpoint: InstallableCheckpoint): Promise<LogStanding>;
+  /** Returns false unless a flush has no room. Otherwise appends and commits do nothing until install(), which has to follow. */
+  abandonIfFull(): boolean;
   /** Closes and writes the open frame. */
   closeFrame(): void;
 

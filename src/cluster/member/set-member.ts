@@ -301,13 +301,12 @@ export class SetMember {
    * REQUIRES: needsCheckpoint() has just returned true.
    */
   install(checkpoint: InstallableCheckpoint, onDone: () => void): boolean {
-    // Actions for this log must not be carried out on the next one.
-    if (this.#work.isBusy) return false;
     const { log, events } = this.#options;
+    // Work that waits for room on the disk may never end by itself.
+    if (this.#work.isBusy && !log.abandonIfFull()) return false;
     this.#deliver({ type: "checkpoint-begun" });
-    const isQuiet = events.onStepDown();
     this.#work.add(async () => {
-      await isQuiet;
+      await events.onStepDown();
       const { runs, last } = await log.install(checkpoint);
       this.#deliver({ type: "checkpoint-installed", runs, last });
       this.#generation = this.#member.logGeneration;

@@ -49,6 +49,8 @@ export class StoreLog implements ReplicatedLog {
   /** The first frame that is kept since slots move to another replica set. */
   #heldFrom = Number.POSITIVE_INFINITY;
   #isLetGo = false;
+  /** True from abandonIfFull() until the data is replaced. */
+  #isAbandoned = false;
 
   private constructor(replicated: ReplicatedStore, listener: Listener, options: StoreLogOptions) {
     this.#replicated = replicated;
@@ -90,6 +92,7 @@ export class StoreLog implements ReplicatedLog {
   }
 
   appendFrames(frames: Uint8Array): void | Promise<void> {
+    if (this.#isAbandoned) return;
     const bytes = Buffer.from(frames.buffer, frames.byteOffset, frames.length);
     const taken = this.#replicated.replica.appendFrames(bytes);
     // The rest is appended after this event, when the borrowed bytes are no longer valid: copy it.
@@ -97,6 +100,7 @@ export class StoreLog implements ReplicatedLog {
   }
 
   appendEpochStart(epoch: number): void | Promise<void> {
+    if (this.#isAbandoned) return;
     const { replica } = this.#replicated;
     if (replica.appendEpochStart(epoch, this.#clock.wallMs())) return;
     return replica.arenaFreed().then(() => {
@@ -109,6 +113,7 @@ export class StoreLog implements ReplicatedLog {
   }
 
   commit(index: number): void | Promise<void> {
+    if (this.#isAbandoned) return;
     const { store } = this;
     if (store.replica !== undefined) {
       store.replica.commit(index);
@@ -139,8 +144,16 @@ export class StoreLog implements ReplicatedLog {
     else this.#listener.events?.onDurable(last);
   }
 
+  abandonIfFull(): boolean {
+    if (!this.#replicated.isDiskFull) return false;
+    this.#isAbandoned = true;
+    this.#replicated.letGo();
+    return true;
+  }
+
   async install(checkpoint: InstallableCheckpoint): Promise<LogStanding> {
     await this.#replicated.install(checkpoint);
+    this.#isAbandoned = false;
     this.#adoptStore();
     const { standing } = this;
     assert(standing.commit === standing.last, "a checkpoint whose log is not committed");
@@ -270,7 +283,7 @@ export class StoreLog implements ReplicatedLog {
   async #appendRest(bytes: Buffer): Promise<void> {
     for (let at = 0; at < bytes.length; ) {
       await this.#replicated.replica.arenaFreed();
-      if (this.#isLetGo) return;
+      if (this.#isLetGo || this.#isAbandoned) return;
       at += this.#replicated.replica.appendFrames(bytes.subarray(at));
     }
   }

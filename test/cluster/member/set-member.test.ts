@@ -45,6 +45,7 @@ class FakeLog implements ReplicatedLog {
   hasOpenFrame = false;
   /** Work that waits until release(). */
   isSlow = false;
+  isFull = false;
   readonly #release: (() => void)[] = [];
 
   bind(events: LogEvents): void {
@@ -84,6 +85,11 @@ class FakeLog implements ReplicatedLog {
     this.last = CHECKPOINT_LAST;
     const runs = [{ epoch: 1, first: 1 }];
     return { runs, last: this.last, commit: this.last, firstRetained: this.last };
+  }
+
+  abandonIfFull(): boolean {
+    if (this.isFull) this.release();
+    return this.isFull;
   }
 
   closeFrame(): void {
@@ -434,6 +440,16 @@ describe("a log that a checkpoint takes the place of", () => {
     expect(outcome).toEqual({ isInstalled: true, isDone: true });
     expect(world.told).toEqual(["step down", "follow"]);
     expect(world.member.commitIndex).toBe(CHECKPOINT_LAST);
+    expect(world.member.lastIndex).toBe(CHECKPOINT_LAST);
+  });
+
+  test("is given up if its work waits for room on the disk", () => {
+    const world = replicaWith(3);
+    Object.assign(world.log, { isSlow: true, isFull: true });
+    world.append(4, 5);
+    const outcome = install(world);
+    world.pass(5);
+    expect(outcome).toEqual({ isInstalled: true, isDone: true });
     expect(world.member.lastIndex).toBe(CHECKPOINT_LAST);
   });
 

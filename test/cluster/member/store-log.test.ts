@@ -7,6 +7,7 @@ import { StoreLog } from "../../../src/cluster/member/store-log.ts";
 import { InlineExecutor } from "../../../src/lsm/worker/storage-executor.ts";
 import type { StorageJob, StorageResult } from "../../../src/lsm/worker/storage-job.ts";
 import { openIndexes } from "../../../src/search/index/indexes.ts";
+import { dropData } from "../../../src/store/directory/checkpoint-staging.ts";
 import type { SyncPolicy } from "../../../src/store/log/commit-pipeline.ts";
 import { settle } from "../../store/replicated-nodes.ts";
 import { SimulatedClock } from "../../support/simulated-clock.ts";
@@ -176,7 +177,7 @@ async function fillReplica() {
     await settle();
   }
   await writer.close();
-  return { replica, executor, waiting, next };
+  return { replica, fileSystem, executor, waiting, next };
 }
 
 test("a replica that cannot flush takes no more log than its memory holds, and goes on when there is room", async () => {
@@ -189,6 +190,20 @@ test("a replica that cannot flush takes no more log than its memory holds, and g
   await waiting;
   void replica.commit(next);
   expect([segments.isDiskFull, pipeline.committed]).toEqual([false, next]);
+  await replica.close();
+});
+
+test("a replica that waits for room on its disk can drop its data, and then takes frames again", async () => {
+  const { replica, fileSystem, waiting, next } = await fillReplica();
+  const first = Uint8Array.from((await replica.readFrames(1, 1, 1))!.bytes);
+  expect(replica.abandonIfFull()).toBe(true);
+  await waiting;
+  await replica.commit(next);
+  const { last } = await replica.install({ install: () => dropData(fileSystem, "/data") });
+  expect([last, replica.abandonIfFull()]).toEqual([0, false]);
+  await replica.appendFrames(first);
+  await replica.commit(1);
+  expect(replica.standing).toMatchObject({ last: 1, commit: 1 });
   await replica.close();
 });
 
