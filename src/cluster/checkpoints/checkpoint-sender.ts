@@ -110,6 +110,8 @@ export class CheckpointSender {
   #capturing: Promise<void> = Promise.resolve();
   #pumpTimer: Timer | undefined = undefined;
   readonly #spare: Uint8Array[] = [];
+  /** The other nodes that have needed a checkpoint during this transfer. */
+  readonly #passedOver = new Set<string>();
 
   constructor(options: CheckpointSenderOptions) {
     this.#options = options;
@@ -128,12 +130,13 @@ export class CheckpointSender {
     return { nodeId: to, phase, doneBytes, totalBytes, bytesPerSecond, heardMsAgo };
   }
 
-  /** Sends `node` a checkpoint, unless a transfer is under way. The core repeats the call, so nothing is queued. */
+  /** Sends `node` a checkpoint, unless a transfer is under way. The core repeats the call. */
   offer(node: string): void {
     if (!this.#options.maySendTo(node)) return;
     const transfer = this.#transfer;
     const nowMs = this.#options.clock.monotonicMs();
     if (transfer !== undefined) {
+      if (transfer.to !== node) this.#passedOver.add(node);
       if (transfer.to !== node || !transfer.isInstalled) return;
       if (nowMs - transfer.heardMs < SETTLE_MS) return;
       this.#giveWay(transfer);
@@ -257,7 +260,10 @@ export class CheckpointSender {
     const checkpoint = transfer.checkpoint;
     if (outcome === "failed") this.refusedBy = transfer.to;
     if (outcome !== "installed" || checkpoint === undefined) {
+      // The core names the nodes in the same order each time, so one that always refuses would always be first.
+      const others = outcome === "failed" ? [...this.#passedOver] : [];
       this.#end(`the node says: ${outcome}`);
+      for (const node of others) this.offer(node);
       return;
     }
     const { elapsedMs } = transfer.progress;
@@ -360,6 +366,7 @@ export class CheckpointSender {
     this.#pumpTimer?.cancel();
     this.#pumpTimer = undefined;
     this.#spare.length = 0;
+    this.#passedOver.clear();
     const { log, logger } = this.#options;
     if (!isInstalled) checkpoint?.release();
     log.keepFor(undefined);

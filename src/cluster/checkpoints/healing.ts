@@ -6,6 +6,8 @@
  *   - A copy holds log and merged tables until the node has them (disk-space.ts). When half of the room for these is gone,
  *     the rest is spread over the time that the copy still takes.
  *   - A learner that follows the log, and comes no closer, gets twice the rate of the writes.
+ *
+ * If many copies in a row heal nothing, the writes are not the cause. Copies then continue for a while without slowing them.
  */
 import type { Clock, Timer } from "../../base/clock.ts";
 import type { HealingReport } from "../../base/slots/healing-report.ts";
@@ -23,6 +25,9 @@ const INSTALL_SECONDS = 3;
 /** Writes keep this share of a copy's rate. It is halved whenever the copy has to start again. */
 const COPY_SHARE_MIN = 1 / 32;
 const COPY_WRITE_RATE_MIN = 16 * 1024;
+/** After so many copies for one vacancy, copies slow no write for this long. */
+const SLOWING_COPIES_MAX = 8;
+const REST_MS = 3_600_000;
 /** A learner comes no closer if the writes are more than this share of its gain. They are then kept to the second share. */
 const STANDING_SHARE = 0.8;
 const CHASED_SHARE = 0.5;
@@ -31,7 +36,7 @@ const CHASED_WRITE_RATE_MIN = 256 * 1024;
 export interface HealingOptions {
   readonly clock: Clock;
   readonly replication: Pick<ReplicationOptions, "lossMs" | "learnerLagMax">;
-  readonly sender: Pick<CheckpointSender, "status" | "restartCount" | "refusedBy">;
+  readonly sender: Pick<CheckpointSender, "status" | "begunCount" | "restartCount" | "refusedBy">;
   readonly log: {
     readonly writtenBytes: number;
     readonly copyRoomBytes: number;
@@ -61,12 +66,15 @@ export class Healing {
   #chase: Chase | undefined = undefined;
   /** The most room that the present copy has had. */
   #roomBytesMax = 0;
-  /** The sender's restarts when the set was last complete. */
-  #earlierRestarts: number;
+  /** The sender's counts when the set was last complete, or at the end of a rest. */
+  #earlierRestarts = 0;
+  #earlierCopies = 0;
+  /** Undefined unless a rest is under way. */
+  #restEndMs: number | undefined = undefined;
 
   constructor(options: HealingOptions) {
     this.#options = options;
-    this.#earlierRestarts = options.sender.restartCount;
+    this.#forgetCopies();
     this.#timer = options.clock.every(LOOK_MS, () => this.#look());
   }
 
@@ -142,7 +150,7 @@ export class Healing {
     const copy = sender.status;
     const roomBytes = log.copyRoomBytes;
     this.#roomBytesMax = copy?.bytesPerSecond ? Math.max(this.#roomBytesMax, roomBytes) : 0;
-    if (!copy?.bytesPerSecond) return UNLIMITED;
+    if (!copy?.bytesPerSecond || this.#restEndMs !== undefined) return UNLIMITED;
     const restarts = sender.restartCount - this.#earlierRestarts;
     if (restarts === 0 && 2 * roomBytes > this.#roomBytesMax) return UNLIMITED;
     const seconds = (copy.totalBytes - copy.doneBytes) / copy.bytesPerSecond + INSTALL_SECONDS;
@@ -154,10 +162,24 @@ export class Healing {
     if (this.#hasVacancy) {
       const chaser = nearestOf(this.#heardPeers().filter((peer) => !this.#counts(peer)));
       this.#chase = chaser && this.#measure(chaser);
+      this.#restIfFutile();
       return;
     }
     this.#chase = undefined;
+    this.#forgetCopies();
+  }
+
+  #restIfFutile(): void {
+    const { clock, sender } = this.#options;
+    if (sender.begunCount - this.#earlierCopies <= SLOWING_COPIES_MAX) return;
+    this.#restEndMs ??= clock.monotonicMs() + REST_MS;
+    if (clock.monotonicMs() >= this.#restEndMs) this.#forgetCopies();
+  }
+
+  #forgetCopies(): void {
+    this.#restEndMs = undefined;
     this.#roomBytesMax = 0;
+    this.#earlierCopies = this.#options.sender.begunCount;
     this.#earlierRestarts = this.#options.sender.restartCount;
   }
 

@@ -436,3 +436,29 @@ test("A node drops its data only if that makes the room, it needs the checkpoint
   expect(outcomeOf({ isNeeded: () => false })).toBeUndefined();
   expect(outcomeOf({ freeBytes: 1 << 30, bytesPerSecond: 1 })).toBeUndefined();
 });
+
+test("A node that refuses its checkpoint keeps no other node from getting one", () => {
+  const pair = new Pair({ freeBytes: 0 });
+  const other = "c".repeat(40);
+  pair.a.offer(B);
+  pair.a.offer(other);
+  pair.pass(200);
+  expect(pair.a.status.sending?.nodeId).toBe(other);
+});
+
+test("A staged table that was damaged between two transfers is not installed", () => {
+  const pair = new Pair({ bytesPerSecond: 256 * KIB });
+  pair.a.offer(B);
+  pair.until("two tables are here", () => pair.releasedFiles.size === 2);
+  pair.restart();
+  pair.until("over", () => !pair.a.status.sending);
+  const { name, bytes } = checkpoint.files[2]!;
+  const file = pair.fileSystem.open(`${DIRECTORY}/checkpoint/${name}`, "create");
+  file.write(new Uint8Array(bytes >> 1), 0);
+  file.close();
+  pair.a.offer(B);
+  pair.until("over", () => !pair.a.status.sending);
+  expect([pair.installed, pair.staged, pair.fatal]).toEqual([0, [], []]);
+  pair.a.offer(B);
+  pair.until("installed", () => pair.installed === 1);
+});

@@ -15,6 +15,7 @@ class Model {
   readonly clock = new SimulatedClock(0, true);
   readonly sender = {
     status: undefined as TransferStatus | undefined,
+    begunCount: 0,
     restartCount: 0,
     refusedBy: undefined,
   };
@@ -92,6 +93,18 @@ test("Healing measures a copy's room from its first byte, when its budget is kno
 test("Healing slows no write for a node that the set does not need", () => {
   const model = Object.assign(new Model(), { members: membersOf("abd") });
   expect(model.copy(100, 20 * MIB)).not.toContain(true);
+});
+
+test("Healing stops slowing writes for copies that never heal the set, and tries again later", () => {
+  const model = new Model();
+  Object.assign(model.sender, { begunCount: 4, restartCount: 3 });
+  expect(model.copy(10, MIB)).not.toContain(false);
+  Object.assign(model.sender, { begunCount: 20, restartCount: 19 });
+  expect(model.copy(100, MIB).slice(3)).not.toContain(true);
+  model.clock.advance(3_600_000);
+  model.copyRoomBytes = 300 * MIB;
+  expect(model.copy(10, MIB)).not.toContain(true);
+  expect(model.copy(100, 20 * MIB)).toContain(true);
 });
 
 test("Healing reports the progress of a copy and its time left", () => {
