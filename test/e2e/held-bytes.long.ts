@@ -273,7 +273,7 @@ test(
     };
     expect(await peakBytes(talk())).toBeLessThan(BUDGET_BYTES);
     expect(await ask(honest, "SET", "large", "x".repeat(20_000_000))).toBe("+OK");
-    expect(await ask(honest, "INFO", "dkv")).toMatch(/spill_bytes:[1-9]/);
+    expect(await ask(honest, "INFO", "dkv")).toMatch(/disk_spill_bytes:[1-9]/);
     for (const client of clients) client.terminate();
     honest.close();
   },

@@ -345,7 +345,7 @@ describe.skipIf(MISSING !== "")("the tools and a cluster of two sets with three 
     try {
       const shown = await runTool(["cluster", "status", ...portOf(other)]);
       expect(shown.stdout).toMatch(
-        /^cluster (ok|fail): .* 6 nodes, 1 of them missing, epoch \d+$/m,
+        /^cluster (ok|degraded|fail): .* 6 nodes, 1 of them missing, epoch \d+$/m,
       );
       const row = shown.stdout.split("\n").find((line) => line.includes(`:${down.port} `));
       expect(row).toMatch(/ (no answer|fail) /);

@@ -32,6 +32,7 @@ const DISK_PARTS = [
   "tables",
   "log",
   "incoming",
+  "spill",
   "for_nodes",
   "for_backup",
   "for_export",

@@ -120,12 +120,13 @@ export function healingLines({ sets }: ClusterPicture, style: Style): string {
   return lines.join("");
 }
 
-/** Whether all slots are served, in one line. */
+/** Whether all slots are served and all sets have their members, in one line. */
 export function headline(picture: ClusterPicture, style: Style): string {
   const { sets, slotsServed, epoch, isOk } = picture;
   const nodes = allNodes(picture);
   const missing = nodes.filter(({ health, isReachable }) => health === "fail" || !isReachable);
-  const state = isOk ? style.good("ok") : style.bad("fail");
+  const serving = sets.some(healingOf) ? style.warn("degraded") : style.good("ok");
+  const state = isOk ? serving : style.bad("fail");
   const gone = missing.length === 0 ? "" : style.bad(`, ${missing.length} of them missing`);
   const mode = picture.mode === "plain" ? ", plain mode" : "";
   return `cluster ${state}: ${slotsServed} of ${SLOT_COUNT} slots served, ${sets.length} replica set${sets.length === 1 ? "" : "s"}, ${nodes.length} node${nodes.length === 1 ? "" : "s"}${gone}, epoch ${epoch}${mode}${followingText(nodes, style)}`;

@@ -64,3 +64,11 @@ test("a backup is shown if there is one, with the sets that are behind or have n
   });
   expect(JSON.stringify(pictureJson(none))).not.toContain("backup");
 });
+
+test("the headline calls a cluster degraded while a set lacks a member, and its JSON state stays", () => {
+  const picture = pictureOf(false, new Map([["cluster_healing", "absent"]]));
+  expect(headline(picture, PLAIN)).toStartWith("cluster degraded: 1024 of 1024");
+  expect(headline({ ...picture, isOk: false }, PLAIN)).toStartWith("cluster fail:");
+  expect(headline(pictureOf(false), PLAIN)).toStartWith("cluster ok:");
+  expect(pictureJson(picture).state).toBe("ok");
+});

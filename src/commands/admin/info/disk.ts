@@ -3,7 +3,7 @@ import type { ServerContext } from "../../../execution/handler.ts";
 import { DISK_HOLDERS } from "../../../store/upkeep/disk-space.ts";
 import type { InfoField } from "./text.ts";
 
-export function diskUseFields({ store, config, cluster }: ServerContext): InfoField[] {
+export function diskUseFields({ store, config, cluster, spill }: ServerContext): InfoField[] {
   const { disk, freeBytes } = store.housekeeping;
   const { tables, log } = store.statistics;
   return [
@@ -12,6 +12,7 @@ export function diskUseFields({ store, config, cluster }: ServerContext): InfoFi
     ["disk_tables_bytes", tables.levels.reduce((sum, { bytes }) => sum + bytes, 0)],
     ["disk_log_bytes", log.bytes - disk.keptLogBytes],
     ["disk_incoming_bytes", cluster?.replication.status().checkpoints.stagedBytes ?? 0],
+    ["disk_spill_bytes", spill?.diskBytes ?? 0],
     ...DISK_HOLDERS.map(
       (holder): InfoField => [`disk_for_${holder}_bytes`, disk.heldBytes(holder)],
     ),

@@ -176,5 +176,5 @@ export type UnchangedOverview = Pick<Overview, "stamp" | "nowMs" | "figuresAgeMs
 
 /** Bytes of the disk by their use. The last four give way to writes. */
 export type DiskFigures = Readonly<
-  Record<"tables" | "log" | "incoming" | "nodes" | "backup" | "export" | "copy", number>
+  Record<"tables" | "log" | "incoming" | "spill" | "nodes" | "backup" | "export" | "copy", number>
 >;

@@ -130,6 +130,7 @@ export class NodeReading {
       tables: bytes("tables"),
       log: bytes("log"),
       incoming: bytes("incoming"),
+      spill: bytes("spill"),
       nodes: bytes("for_nodes"),
       backup: bytes("for_backup"),
       export: bytes("for_export"),

@@ -7,6 +7,7 @@ const COLUMNS: readonly (readonly [head: string, part: keyof DiskFigures])[] = [
   ["SSTables", "tables"],
   ["WAL", "log"],
   ["Incoming copy", "incoming"],
+  ["Slow clients", "spill"],
   ["For absent nodes", "nodes"],
   ["For the backup", "backup"],
   ["For an export", "export"],
