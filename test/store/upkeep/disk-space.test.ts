@@ -70,3 +70,21 @@ test("DiskSpace takes back the space of absent nodes, the backup, an export and 
   expect(heldBytes()).toBeWithin(1, 128 * KIB + 1);
   await store.close();
 });
+
+test("DiskSpace ends an export only if its space lets writes continue", async () => {
+  const fileSystem = new MemoryFileSystem();
+  const { store } = await openStore({
+    ...memoryStoreOptions(fileSystem),
+    minFreeDiskBytes: () => MIN_FREE_BYTES,
+  });
+  const { disk } = store.housekeeping;
+  let endCount = 0;
+  disk.hold("export", { tables: [{ id: 9001, bytes: KIB }], onShortOfRoom: () => endCount++ });
+  const counts = [2 * KIB, KIB].map((lackingBytes) => {
+    fileSystem.freeBytes = () => MIN_FREE_BYTES - lackingBytes;
+    disk.look();
+    return endCount;
+  });
+  expect(counts).toEqual([0, 1]);
+  await store.close();
+});
