@@ -173,3 +173,18 @@ test("a reply leaves before the waiting work of its turn", () => {
   quick.send(["PING"]);
   expect(quick.session.outbox.sentBytes).toBe(5);
 });
+
+test("a client with few bytes does not queue behind a crowd with many, though their steps are brief", async () => {
+  const clients = new FakeClients();
+  const [quick, ...crowd] = Array.from({ length: 300 }, () => clients.open());
+  for (const client of [quick, ...crowd]) {
+    client.read(MIB);
+    for (let count = 0; count < 8; count++) client.send(["PING"]);
+  }
+  for (const client of crowd) client.send(["HOLD", "0.5", "v".repeat(5000)]);
+  quick.send(["HOLD"]);
+  quick.send(["PING"]);
+  clients.letGo();
+  await clients.turns(5);
+  expect([quick, crowd.at(-1)].map(({ session }) => session.outbox.sentBytes / 5)).toEqual([10, 8]);
+});

@@ -36,7 +36,7 @@ import { PeerWaits } from "./peer-waits.ts";
 const IDLE_MAX = 256;
 /** A chunk for the input of sessions. A session that waits keeps its whole chunk. */
 const INPUT_CHUNK_BYTES = 16 * 1024;
-const SCORE_MASK = 4095;
+const SCORE_MASK = 16_383;
 const CREDIT_BYTES = 1024 * 1024;
 /** The part of the timeout in which it may begin again. Later the sender might give up before it hears of that. */
 const PROLONGED_SHARE_MIN = 0.2;
