@@ -48,7 +48,7 @@ test(
 );
 
 test(
-  "clients that hold memory and do nothing are ended while others wait for it",
+  "clients that hold memory and do nothing are spilled while others wait for it",
   async () => {
     const other = await RawConnection.open(dkv.port);
     const value = "x".repeat(8_000_000);
@@ -63,7 +63,9 @@ test(
     // Beside the sender there is no room for this one.
     const half = "x".repeat(20_000_000);
     expect(await ask(other, "MSET", "k", half, "l", half)).toBe("+OK");
-    expect(await sender.closes(30_000)).toBe(true);
+    sender.send(encodeRequest(["SET", "sent", LARGE]).subarray(40));
+    expect(`${await sender.reply()}`).toBe("+OK\r\n");
+    sender.close();
     for (const reader of readers) reader.terminate();
     other.close();
   },
