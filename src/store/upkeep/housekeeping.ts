@@ -12,7 +12,7 @@
  */
 
 import type { Timer } from "../../base/clock.ts";
-import { CorruptionError } from "../../base/errors.ts";
+import { CorruptionError, DiskError } from "../../base/errors.ts";
 import { WorkGroup } from "../../base/scheduler.ts";
 import type { StoreParts } from "../store-parts.ts";
 import type { Values } from "../types/strings/values.ts";
@@ -265,7 +265,13 @@ export class Housekeeping {
   /** Decides from the free disk space and the settings whether writes are refused. */
   checkDisk(): void {
     const { lsm, options, segments } = this.#parts;
-    this.disk.look();
+    try {
+      this.disk.look();
+    } catch (error) {
+      // Giving way writes and removes files.
+      if (!(error instanceof DiskError)) throw error;
+      options.onFatal(error);
+    }
     const { freeBytes, hasGivenWay } = this.disk;
     // Without this, writers would wait forever for a flush that has no room, or level 0 would grow without bound.
     const isStuck = segments.isDiskFull || (this.#areMergesStuck && !hasGivenWay);
