@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"time"
 
 	"github.com/redis/rueidis"
@@ -51,8 +52,10 @@ func (c rueidisClient) transaction(keys []string) []int64 {
 	return must(results[len(results)-1].AsIntSlice())
 }
 
-// Nodes() also has replicas and dead nodes. A read would be repeated at those for ever, and ROLE is not.
+// Nodes() also has replicas and dead nodes. A read is repeated at a dead one until its deadline, and ROLE is not.
 func (c rueidisClient) scan(pattern string) (keys []string) {
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
 	for _, node := range c.Nodes() {
 		if c.Mode() == rueidis.ClientModeCluster {
 			role, err := node.Do(ctx, node.B().Role().Build()).ToArray()
