@@ -11,6 +11,7 @@
  * install() opens the directory again with a checkpoint in place of log and tables.
  */
 import { assert } from "../base/assert.ts";
+import { sleep } from "../base/clock.ts";
 import type { StorageExecutor } from "../lsm/worker/storage-executor.ts";
 import type { EpochRun } from "../wal/epoch-runs.ts";
 import type { Log } from "../wal/log.ts";
@@ -26,6 +27,11 @@ import type { Replicator } from "./log/replicator.ts";
 import { type OpenedStore, type OpeningOptions, openStore } from "./open-store.ts";
 import type { Store } from "./store.ts";
 import type { ReplicationStart } from "./store-options.ts";
+
+/** Room for the files that a store writes when it opens. */
+const OPENING_BYTES = 16 * 1024;
+const ROOM_LOOK_MS = 50;
+const ROOM_LOOKS_MAX = 200;
 
 export interface ReplicatedStoreOptions extends OpeningOptions {
   readonly replication: ReplicationStart;
@@ -119,6 +125,12 @@ export class ReplicatedStore {
     const { arenas } = this.#opened.parts.segments;
     await abandon(this.store);
     checkpoint.install();
+    // Removed files give their blocks back on another thread.
+    const { fileSystem, directory, clock } = this.#options;
+    for (let looks = 0; looks < ROOM_LOOKS_MAX; looks++) {
+      if (fileSystem.freeBytes(directory) >= OPENING_BYTES) break;
+      await sleep(clock, ROOM_LOOK_MS);
+    }
     arenas.reclaim();
     this.#opened = await openReplica({ ...this.#options, arenas }, 0);
     return this.store;

@@ -7,7 +7,7 @@
  * Invariant: epochs and first indexes ascend strictly; unless it is empty, the first run starts at 1.
  *
  * The frames themselves say it. Of deleted ones the file EPOCHS does, in the log's directory: its runs are those that
- * start before some frame that was the log's first one, and it is replaced, durably, before the last frame goes that
+ * start before some frame that could be the log's first one, and it is replaced, durably, before the last frame goes that
  * shows where a run starts. Deleted frames are committed, so no truncation ever makes it wrong. A log that has never
  * left epoch 0, as of a node by itself, has no such file.
  *
@@ -64,12 +64,17 @@ export class EpochRuns {
     this.#runs = this.#runs.filter((run) => run.first <= last);
   }
 
-  /** Frames before `first` are about to be deleted. */
-  keepBefore(fileSystem: FileSystem, directory: string, first: number): void {
-    const runs = this.#runs.filter((run) => run.first < first);
+  /** Returns true if the frames before `first` can be deleted without a write of EPOCHS. */
+  isKeptBefore(first: number): boolean {
+    if ((this.#runs[this.#storedCount]?.first ?? first) >= first) return true;
     // Only a first frame of epoch 0 shows that those before it are of epoch 0, too.
-    const isObvious = this.#runs.every((run) => run.epoch === 0 || run.first > first);
-    if (isObvious || runs.length <= this.#storedCount) return;
+    return this.#runs.every((run) => run.epoch === 0 || run.first > first);
+  }
+
+  /** Frames before `first` may be deleted from now on. */
+  keepBefore(fileSystem: FileSystem, directory: string, first: number): void {
+    if (this.isKeptBefore(first)) return;
+    const runs = this.#runs.filter((run) => run.first < first);
     writeEpochs(fileSystem, directory, runs);
     this.#storedCount = runs.length;
   }

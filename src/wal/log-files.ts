@@ -126,6 +126,9 @@ export class LogFiles {
       bytes += segments[deletable]!.writtenEnd;
       deletable++;
     }
+    if (deletable > 0) this.#keepEpochs(segments[deletable]!.firstIndex);
+    while (deletable > 0 && !this.#epochs.isKeptBefore(segments[deletable]!.firstIndex))
+      bytes -= segments[--deletable]!.writtenEnd;
     const { nodes, backup, copy } = this.kept;
     let count = deletable;
     for (const kept of [copy, backup, nodes]) {
@@ -158,15 +161,18 @@ export class LogFiles {
     return count;
   }
 
-  #delete(count: number, wasToBeKept: boolean): void {
-    const { firstIndex } = this.segments[count]!;
+  /** Covers the files that are kept for others, too: when these have to go, the disk may take no byte. */
+  #keepEpochs(firstIndex: number): void {
     try {
       this.#epochs.keepBefore(this.#fileSystem, this.#directory, firstIndex);
     } catch (error) {
       // Too much log costs space and nothing else: the next sync or flush tries again.
-      if (error instanceof DiskFullError) return;
-      throw error;
+      if (!(error instanceof DiskFullError)) throw error;
     }
+  }
+
+  #delete(count: number, wasToBeKept: boolean): void {
+    const { firstIndex } = this.segments[count]!;
     const doomed = this.segments.splice(0, count);
     for (const old of doomed) this.#fileSystem.remove(old.file.path);
     this.#deleted.push(...doomed);

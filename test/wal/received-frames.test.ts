@@ -256,6 +256,25 @@ describe("the log's old files", () => {
     expect(log.firstIndex).toBeGreaterThan(firstIndex);
   });
 
+  test("kept files go from a disk that has become wholly full", async () => {
+    const from = await flushed();
+    const { log, fileSystem } = from;
+    log.retain({ from: 0, bytesMax: 1 << 20 });
+    log.deleteBefore(log.active);
+    const index = log.active.firstIndex;
+    const runs = [...log.epochRuns];
+    // The start of this epoch finds no room in the file, so its segment has to stay.
+    from.begin(9);
+    while (log.active.firstIndex === index) from.write(400);
+    await log.sync();
+    fileSystem.capacityBytes = 0;
+    log.deleteBefore(log.active);
+    expect(log.firstIndex).toBe(1);
+    log.retain(undefined);
+    expect(log.firstIndex).toBe(index);
+    expect(runsBefore(fileSystem, "/wal", { epoch: 5, index }).all).toEqual(runs);
+  });
+
   test("a log that has never left epoch 0 has no file of epochs", () => {
     const epochs = new EpochRuns();
     epochs.note(4, 10);

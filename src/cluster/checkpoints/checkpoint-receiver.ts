@@ -48,7 +48,7 @@ const CHUNKS_MAX = 4;
 const RETRY_MS = 2000;
 /** The transfer ends if the writer has sent nothing for this long. */
 const SILENCE_MS = 15_000;
-/** Room for the file that decides a drop of the data. Less data than this is not worth a drop. */
+/** Less data than this is not worth a drop. */
 const DROP_BYTES_MIN = 16 * 1024;
 const REFUSALS: Readonly<Record<CopyRefusal["reason"], string>> = {
   hash: "its keys are ordered by another hash",
@@ -226,7 +226,7 @@ export class CheckpointReceiver {
     const freeBytes = fileSystem.freeBytes(directory);
     const lackingBytes = bytes + spareDiskBytes() - freeBytes - this.#leftBytes;
     if (lackingBytes <= 0) return undefined;
-    const ownBytes = Math.min(freeBytes, storedBytes()) < DROP_BYTES_MIN ? 0 : storedBytes();
+    const ownBytes = storedBytes() < DROP_BYTES_MIN ? 0 : storedBytes();
     if (lackingBytes <= ownBytes) return { reason: "old-copy", lackingBytes };
     return { reason: "disk", lackingBytes: lackingBytes - ownBytes };
   }

@@ -9,7 +9,7 @@
  * The rename that makes INSTALL is the one switch. Before it the directory is what it was.
  * After it the directory is the checkpoint: the files are moved to their places, all others of
  * log and tables go, and INSTALL last. A start goes on with that wherever it was interrupted: a name that is not staged
- * any more has been moved. An INSTALL without files empties the directory.
+ * any more has been moved. An INSTALL without files empties the directory. On a full disk it has no bytes, and so needs no block.
  *
  * Staged tables outlast an interruption, even a crash: the next checkpoint may have them, too. A file has the suffix ".part"
  * until it is whole and synced. The empty file FROM-<source> says in which writer's term the tables got their names.
@@ -18,7 +18,7 @@
 import { z } from "zod";
 import { xxh64 } from "../../base/bytes/checksum.ts";
 import { type File, type FileSystem, readSmallFile } from "../../base/disk/file-system.ts";
-import { CorruptionError } from "../../base/errors.ts";
+import { CorruptionError, DiskFullError } from "../../base/errors.ts";
 import { CURRENT, decodeManifest } from "../../lsm/manifest/manifest.ts";
 import type { TableMeta, VersionState } from "../../lsm/manifest/version-edit.ts";
 import { BlockCache } from "../../lsm/table/block-cache.ts";
@@ -251,7 +251,12 @@ function switchTo(fileSystem: FileSystem, directory: string, files: readonly str
   const text = JSON.stringify({ format: FORMAT, files, checksum: checksumOf(files) });
   const path = `${directory}/${INSTALLATION}`;
   const file = fileSystem.open(`${path}.new`, "create");
-  file.write(Buffer.from(`${text}\n`), 0);
+  try {
+    file.write(Buffer.from(`${text}\n`), 0);
+  } catch (error) {
+    if (files.length > 0 || !(error instanceof DiskFullError)) throw error;
+    file.truncate(0);
+  }
   file.sync();
   file.close();
   fileSystem.rename(`${path}.new`, path);
@@ -310,6 +315,7 @@ export function finishInstallation(fileSystem: FileSystem, directory: string): v
 
 function readMarker(fileSystem: FileSystem, path: string): readonly string[] {
   const bytes = readSmallFile(fileSystem, path);
+  if (bytes.length === 0) return [];
   try {
     const { files, checksum } = schema.parse(JSON.parse(bytes.toString("utf8")));
     if (checksumOf(files) !== checksum) throw new Error("wrong checksum");

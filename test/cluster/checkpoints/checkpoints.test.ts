@@ -430,6 +430,7 @@ test("A node drops its data only if that makes the room, it needs the checkpoint
     return pair.installed === 1 ? "dropped" : pair.b.status.refusal;
   };
   expect(outcomeOf({})).toBe("dropped");
+  expect(outcomeOf({ freeBytes: 0, storedBytes: 2 * checkpoint.bytes })).toBe("dropped");
   expect(outcomeOf({ mayDrop: false })).toEqual({ reason: "old-copy", lackingBytes: 50 * KIB });
   expect(outcomeOf({ storedBytes: 40 * KIB })).toEqual({ reason: "disk", lackingBytes: 10 * KIB });
   expect(outcomeOf({ busyTimes: 1 })).toEqual({ reason: "disk", lackingBytes: 50 * KIB });

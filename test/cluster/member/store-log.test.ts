@@ -1,6 +1,7 @@
 /** The log of a member, by its store, on a disk that is slower than the others' or full. */
 
 import { expect, test } from "bun:test";
+import type { FileSystem } from "../../../src/base/disk/file-system.ts";
 import { DiskFullError } from "../../../src/base/errors.ts";
 import { MemoryAccount } from "../../../src/base/memory/memory-account.ts";
 import { StoreLog } from "../../../src/cluster/member/store-log.ts";
@@ -10,6 +11,7 @@ import { openIndexes } from "../../../src/search/index/indexes.ts";
 import { dropData } from "../../../src/store/directory/checkpoint-staging.ts";
 import type { SyncPolicy } from "../../../src/store/log/commit-pipeline.ts";
 import { settle } from "../../store/replicated-nodes.ts";
+import { MemoryFileSystem } from "../../support/memory-file-system.ts";
 import { SimulatedClock } from "../../support/simulated-clock.ts";
 import { openStore, partsOf } from "../../support/store-parts.ts";
 import { TracedFileSystem } from "../../support/traced-file-system.ts";
@@ -39,7 +41,7 @@ function newDisk(): TracedFileSystem<unknown> {
 }
 
 function open(
-  fileSystem: TracedFileSystem<unknown>,
+  fileSystem: FileSystem,
   syncPolicy: SyncPolicy,
   executor = new InlineExecutor(fileSystem),
   clock = new SimulatedClock(START_MS, true),
@@ -205,6 +207,23 @@ test("a replica that waits for room on its disk can drop its data, and then take
   await replica.commit(1);
   expect(replica.standing).toMatchObject({ last: 1, commit: 1 });
   await replica.close();
+});
+
+test("a replica drops its data on a wholly full disk, whose room returns only after a moment", async () => {
+  const fileSystem = new MemoryFileSystem();
+  const clock = new SimulatedClock(START_MS, true);
+  const replica = await open(fileSystem, "always", undefined, clock);
+  await replica.appendEpochStart(1);
+  await settle();
+  fileSystem.capacityBytes = 0;
+  const dropped = replica.install({ install: () => dropData(fileSystem, "/data") });
+  await settle();
+  expect(fileSystem.list("/data/wal")).toEqual([]);
+  fileSystem.capacityBytes = KIB * KIB;
+  clock.advance(100);
+  expect((await dropped).last).toBe(0);
+  await replica.close();
+  expect(fileSystem.openFiles).toBe(0);
 });
 
 test("a replica that waits for room on its disk can be stopped", async () => {
