@@ -7,8 +7,9 @@ import { bytesText, durationText } from "../text/figures.ts";
  *     refused       it has not taken its copy
  *     copying       it receives tables
  *     catching-up   it receives log
+ *     stuck         it answers, but stores none of the log
  */
-type HealingReason = "absent" | "waiting" | "refused" | "copying" | "catching-up";
+type HealingReason = "absent" | "waiting" | "refused" | "copying" | "catching-up" | "stuck";
 
 /** "old-copy": the copy fits only in place of the node's old data, which has to stay for now. */
 type RefusalReason = "disk" | "old-copy" | "hash";
@@ -61,6 +62,8 @@ export function healingText(report: HealingReport, name: string, refusal?: CopyR
   if (reason === "absent") return "no node for it answers. Start the missing node, or an empty one";
   if (reason === "waiting") return `${name} waits for a copy`;
   if (reason === "refused") return `${name} takes no copy. ${refusalText(refusal)}`;
+  if (reason === "stuck")
+    return `${name} answers, but stores no writes. Check its disk and its log`;
   const percent = Math.floor((100 * doneBytes) / Math.max(1, totalBytes));
   const work = reason === "copying" ? "receives a copy" : "catches up";
   const left = secondsLeft === undefined ? "" : `, ${durationText(secondsLeft)} left`;

@@ -57,6 +57,8 @@ interface Chase {
   /** The rate at which the lag shrinks. */
   readonly closedPerSecond: number;
   readonly writeRate: number;
+  /** True if it lacked frames at the look before, and has stored none since. */
+  readonly isStuck: boolean;
 }
 
 /** Lasts for one term of a writer. */
@@ -117,7 +119,8 @@ export class Healing {
       const lagBytes = log.bytesAfter(durable);
       const secondsLeft = secondsFor(lagBytes, closedPerSecond);
       const totalBytes = doneBytes + lagBytes;
-      return { reason: "catching-up", nodeId, doneBytes, totalBytes, secondsLeft };
+      const reason = chase?.isStuck ? "stuck" : "catching-up";
+      return { reason, nodeId, doneBytes, totalBytes, secondsLeft };
     }
     const copy = sender.status;
     const { nodeId } = learners.find((each) => each.nodeId === copy?.nodeId) ?? learners[0] ?? {};
@@ -190,13 +193,14 @@ export class Healing {
     const now = { nodeId, durable, atMs: clock.monotonicMs(), writtenBytes, lagBytes };
     const last = this.#chase;
     if (last?.nodeId !== nodeId || now.atMs <= last.atMs)
-      return { ...now, doneBytes: 0, closedPerSecond: 0, writeRate: UNLIMITED };
+      return { ...now, doneBytes: 0, closedPerSecond: 0, writeRate: UNLIMITED, isStuck: false };
     const seconds = (now.atMs - last.atMs) / 1000;
     const addedBytes = writtenBytes - last.writtenBytes;
-    const gainedBytes = Math.max(0, addedBytes + last.lagBytes - lagBytes);
+    const hasGained = durable > last.durable;
+    // The lag also shrinks when log is deleted.
+    const gainedBytes = hasGained ? Math.max(0, addedBytes + last.lagBytes - lagBytes) : 0;
     // Slower writes do not help a learner that takes nothing, or one that only waits for the coordinator.
-    const isHelped =
-      durable > last.durable && member().commit - durable > replication.learnerLagMax;
+    const isHelped = hasGained && member().commit - durable > replication.learnerLagMax;
     const isStanding = last.writeRate < UNLIMITED || addedBytes > STANDING_SHARE * gainedBytes;
     const rate = Math.max(CHASED_WRITE_RATE_MIN, (CHASED_SHARE * gainedBytes) / seconds);
     return {
@@ -204,6 +208,7 @@ export class Healing {
       doneBytes: last.doneBytes + gainedBytes,
       closedPerSecond: (gainedBytes - addedBytes) / seconds,
       writeRate: isHelped && isStanding ? rate : UNLIMITED,
+      isStuck: !hasGained && last.lagBytes > 0,
     };
   }
 }

@@ -159,7 +159,7 @@ export class Writer {
     const maySwap = this.#phase === "serving" && this.#document().learners.length > 0;
     this.#swapped = maySwap ? withSwap(this.#membershipView(nowMs, true)) : undefined;
     for (const peer of this.#peers.values()) {
-      if (peer.state === "checkpoint") {
+      if (peer.state === "checkpoint" || this.#isStranded(peer)) {
         peer.leaveLog(this.#context.log.lastIndex);
         this.#askForCheckpoint(peer, nowMs);
       }
@@ -400,6 +400,13 @@ export class Writer {
       this.#shipAppend(peer, last, nowMs);
       peer.next = last + 1;
     }
+  }
+
+  /** Returns true if the node answers but has dropped the frames that were sent, and the log cannot send them again. */
+  #isStranded(peer: Progress): boolean {
+    const { log, options } = this.#context;
+    if (!peer.hasFramesUnderWay || peer.matched + 1 >= log.firstRetained) return false;
+    return peer.lastHeardMs - Math.max(peer.lastGainMs, this.#awakeSinceMs) >= options.lossMs;
   }
 
   /** Now and again: the shell may not have got it through. Not for a node that is gone: others would wait behind it. */

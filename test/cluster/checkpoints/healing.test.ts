@@ -23,6 +23,7 @@ class Model {
   writtenBytes = 1000 * MIB;
   copyRoomBytes = 300 * MIB;
   durable = 0;
+  keptBytes = Number.POSITIVE_INFINITY;
   readonly healing: Healing = new Healing({
     clock: this.clock,
     replication: DEFAULT_REPLICATION_OPTIONS,
@@ -39,7 +40,7 @@ class Model {
   }
 
   bytesAfter(index: number): number {
-    return this.writtenBytes - index;
+    return Math.min(this.keptBytes, this.writtenBytes - index);
   }
 
   /** Clients write for a second. Returns true if they were slowed. */
@@ -124,6 +125,23 @@ test("Healing lets a learner catch up with writes that are faster, and then ends
 test("Healing slows no write for a learner that comes closer, or takes nothing", () => {
   expect(new Model().follow(10 * MIB, 7 * MIB)).not.toContain(true);
   expect(new Model().follow(0, 7 * MIB)).not.toContain(true);
+});
+
+test("Healing reports a learner that takes nothing as stuck, though the log that it lacks is deleted", () => {
+  const model = Object.assign(new Model(), { keptBytes: 100 * MIB });
+  model.follow(0, MIB);
+  const status = model.healing.status!;
+  expect(status).toMatchObject({ reason: "stuck", doneBytes: 0, secondsLeft: undefined });
+  expect(healingText(status, "c")).toStartWith("c answers, but stores no writes");
+  model.follow(MIB, MIB);
+  expect(model.healing.status!.reason).toBe("catching-up");
+});
+
+test("Healing does not call a learner stuck that lacks nothing", () => {
+  const model = new Model();
+  model.durable = model.writtenBytes;
+  for (let second = 0; second < 20; second++) model.write(0);
+  expect(model.healing.status!.reason).toBe("catching-up");
 });
 
 test("A node may drop its old copy only as a learner of a working set with two other copies", () => {

@@ -308,6 +308,25 @@ test("a checkpoint is asked for a node that is heard, again and again, and for n
   expect(asked(12 + 2 * lossMs)).toEqual([]);
 });
 
+test("a node that answers and takes no frames gets a checkpoint once its next frame is deleted", () => {
+  const { lossMs } = DEFAULT_REPLICATION_OPTIONS;
+  const isAsked = (first: number, endMs: number) => {
+    const a = serving();
+    a.receive("c", ack(3), 10);
+    a.step({ type: "retained", first }, 10);
+    const actions: Action[] = [];
+    for (let nowMs = 100; nowMs <= endMs; nowMs += 100) {
+      a.receive("b", ack(5), nowMs);
+      a.receive("c", ack(3), nowMs);
+      actions.push(...a.step({ type: "tick" }, nowMs));
+    }
+    return typesOf(actions).includes("need-checkpoint");
+  };
+  expect(isAsked(5, 2 * lossMs)).toBe(true);
+  expect(isAsked(5, lossMs / 2), "the frames may be on their way").toBe(false);
+  expect(isAsked(4, 2 * lossMs)).toBe(false);
+});
+
 test("a node that needs a checkpoint is asked about the log's end as it is now, not as it was", () => {
   const a = serving();
   const standing = { runs: [], last: 0, incarnation: 1 } as const;
