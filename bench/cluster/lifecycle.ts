@@ -6,7 +6,7 @@
  * No write may be lost, no other failover may happen, and all disks have to shrink. It reports each disk's peak against the data.
  */
 import { randomBytes } from "node:crypto";
-import { mkdirSync, rmSync, statfsSync } from "node:fs";
+import { mkdirSync, readFileSync, rmSync, statfsSync } from "node:fs";
 import { healingText, readHealing } from "../../src/base/slots/healing-report.ts";
 import { bytesText } from "../../src/base/text/figures.ts";
 import { command, encodeCommand, info, pipeline } from "../client.ts";
@@ -37,6 +37,7 @@ const PHASE_MS_MAX = 30 * 60_000;
 /** A disk has shrunk when its tables and log have less than this share of the data before the deletion. */
 const SHRUNK_SHARE = 0.75;
 const ROOM_FACTOR = 1.2;
+const SHOWN_LOG_LINES = 12;
 const PATIENT_FLAGS = ["--cluster-writer-timeout", "5000", "--cluster-quorum-timeout", "60000"];
 
 interface LifecycleFlags extends CommonFlags {
@@ -251,6 +252,15 @@ function printPhases(phases: readonly Phase[], dataBytes: number): void {
   );
 }
 
+/** The logs tell why a node has stalled or lost its role, and are removed with the workspace. */
+function printLogs({ processes }: DkvGroup): void {
+  for (const { port, options } of processes) {
+    const lines = readFileSync(`${options.directory}.log`, "utf8").trim().split("\n");
+    console.error(`\nthe log of port ${port} ends:\n${lines.slice(-SHOWN_LOG_LINES).join("\n")}`);
+  }
+  console.error("\nIf a node was waiting for a core, use a quiet machine or --patient.");
+}
+
 async function lifecycle(flags: LifecycleFlags): Promise<number> {
   requireZookeeper();
   const options = {
@@ -275,7 +285,13 @@ async function lifecycle(flags: LifecycleFlags): Promise<number> {
     ...(flags.patient ? PATIENT_FLAGS : []),
   ]);
   const run = new Lifecycle(group, keyCount);
-  const load = await run.run().finally(() => printPhases(run.phases, dataBytes));
+  const load = await run
+    .run()
+    .catch((error) => {
+      printLogs(group);
+      throw error;
+    })
+    .finally(() => printPhases(run.phases, dataBytes));
   console.log(
     `${load.acknowledged} steady writes, none lost; ${load.failed} commands failed; one failover`,
   );
