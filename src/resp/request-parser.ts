@@ -381,7 +381,8 @@ export class RequestParser {
       request.exchange(this.#partial);
     } else {
       this.#leaveCopy();
-      this.#cuts.length = 0;
+      // Setting the length is a call into the runtime.
+      if (this.#cuts.length > 0) this.#cuts.length = 0;
       if (this.#position === this.#end) return this.#suspend(request);
       this.trim();
       this.#requestStart = this.#position;

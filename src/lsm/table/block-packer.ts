@@ -37,7 +37,7 @@ export class BlockPacker {
   /** Makes a stored block in place, of a payload that is followed by room for the trailer. Returns its length. */
   store(block: Uint8Array, blockNumber: number): number {
     const payloadBytes = block.length - BLOCK_TRAILER_BYTES;
-    const packed = this.#pack(block.subarray(0, payloadBytes));
+    const packed = this.#isTried ? this.#pack(block.subarray(0, payloadBytes)) : undefined;
     if (packed === undefined) {
       this.#plainRun++;
       sealBlock(block, blockNumber, payloadBytes, "none");
@@ -51,12 +51,14 @@ export class BlockPacker {
     return stored.length;
   }
 
+  get #isTried(): boolean {
+    if (this.#compression === "zstd") return true;
+    if (this.#plainRun % SAMPLE_STEP === 0) return this.#hasLz4;
+    return this.#compression === "lz4" && this.#plainRun < SAMPLE_STEP;
+  }
+
   #pack(payload: Uint8Array): Uint8Array | undefined {
-    if (this.#compression === "zstd") return packIfItPays(payload, "zstd");
-    const isSample = this.#plainRun % SAMPLE_STEP === 0;
-    if (this.#compression === "lz4")
-      return isSample || this.#plainRun < SAMPLE_STEP ? packIfItPays(payload, "lz4") : undefined;
-    if (!isSample || !this.#hasLz4) return undefined;
+    if (this.#compression !== "none") return packIfItPays(payload, this.#compression);
     this.#sampledBytes += payload.length;
     this.#sampleGainBytes += payload.length - (packIfItPays(payload, "lz4") ?? payload).length;
     return undefined;

@@ -25,7 +25,14 @@
  */
 
 import { assert } from "../../base/assert.ts";
-import { compareBytes, copyBytes, equalBytes, uint48At, wordAt } from "../../base/bytes/bytes.ts";
+import {
+  compareBytes,
+  copyBytes,
+  copyFewBytes,
+  equalBytes,
+  uint48At,
+  wordAt,
+} from "../../base/bytes/bytes.ts";
 import { CHECKSUM_BYTES, checksumMatches, writeChecksum } from "../../base/bytes/checksum.ts";
 import { decompressLz4 } from "../../base/bytes/lz4.ts";
 import { readVarint, varintBytes, varintEnd, writeVarint } from "../../base/bytes/varint.ts";
@@ -88,19 +95,27 @@ const writeBody = (record: RecordView, bytes: Uint8Array, offset: number): numbe
     bytes[at++] = high;
     bytes[at++] = high >>> 8;
   }
-  copyBytes(record.bytes, record.keyStart, record.keyEnd, bytes, at);
+  copyFewBytes(record.bytes, record.keyStart, record.keyEnd, bytes, at);
   at += record.keyEnd - record.keyStart;
   if (subKeyBytes !== 0) {
     copyBytes(record.bytes, record.subKeyStart, record.subKeyEnd, bytes, at);
     at += subKeyBytes;
   }
-  copyBytes(record.bytes, record.valueStart, record.valueEnd, bytes, at);
+  copyFewBytes(record.bytes, record.valueStart, record.valueEnd, bytes, at);
   return at + record.valueEnd - record.valueStart;
+};
+
+/** A DataView for each block costs more (`bench tables`). */
+const putWord = (bytes: Uint8Array, at: number, word: number): void => {
+  bytes[at] = word;
+  bytes[at + 1] = word >>> 8;
+  bytes[at + 2] = word >>> 16;
+  bytes[at + 3] = word >>> 24;
 };
 
 /** Gathers the records of one block, then writes its payload. Reused for all blocks of a table. */
 export class BlockBuilder {
-  readonly #positions: Uint32Array;
+  readonly #positions: Int32Array;
   readonly #offsets: Uint16Array;
   #bodies: Uint8Array;
   #bodiesEnd = 0;
@@ -111,7 +126,7 @@ export class BlockBuilder {
 
   constructor(blockBytes: number) {
     const countMax = Math.ceil(blockBytes / COLUMN_BYTES);
-    this.#positions = new Uint32Array(countMax);
+    this.#positions = new Int32Array(countMax);
     this.#offsets = new Uint16Array(countMax);
     this.#bodies = new Uint8Array(blockBytes * 2);
   }
@@ -166,14 +181,13 @@ export class BlockBuilder {
     assert(count > 0, "an empty block is never written");
     const payloadBytes = this.storedBytes - BLOCK_TRAILER_BYTES;
     assert(payloadBytes <= PAYLOAD_BYTES_MAX, "block payload is too large");
-    const view = new DataView(target.buffer, target.byteOffset, payloadBytes);
-    view.setUint16(0, count, true);
-    view.setUint16(2, this.#baseSlot, true);
-    view.setUint32(4, this.#baseHash, true);
+    putWord(target, 0, count | (this.#baseSlot << 16));
+    putWord(target, 4, this.#baseHash | 0);
     const offsetsAt = BLOCK_HEADER_BYTES + 4 * count;
     for (let i = 0; i < count; i++) {
-      view.setUint32(BLOCK_HEADER_BYTES + 4 * i, this.#positions[i]!, true);
-      view.setUint16(offsetsAt + 2 * i, this.#offsets[i]!, true);
+      putWord(target, BLOCK_HEADER_BYTES + 4 * i, this.#positions[i]!);
+      target[offsetsAt + 2 * i] = this.#offsets[i]!;
+      target[offsetsAt + 2 * i + 1] = this.#offsets[i]! >>> 8;
     }
     copyBytes(this.#bodies, 0, this.#bodiesEnd, target, offsetsAt + 2 * count);
     this.#count = 0;
@@ -188,14 +202,13 @@ export const sealBlock = (
   payloadBytes: number,
   compression: Compression,
 ): void => {
-  const trailerAt = stored.byteOffset + stored.length - BLOCK_TRAILER_BYTES;
-  const trailer = new DataView(stored.buffer, trailerAt, BLOCK_TRAILER_BYTES);
-  trailer.setUint32(
-    0,
+  const trailerAt = stored.length - BLOCK_TRAILER_BYTES;
+  putWord(
+    stored,
+    trailerAt,
     payloadBytes | (COMPRESSIONS.indexOf(compression) << COMPRESSION_SHIFT),
-    true,
   );
-  trailer.setUint32(4, blockNumber, true);
+  putWord(stored, trailerAt + 4, blockNumber);
   const covered = stored.length - CHECKSUM_BYTES;
   writeChecksum(stored.subarray(0, covered), stored, covered);
 };

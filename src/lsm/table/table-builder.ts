@@ -6,7 +6,7 @@
  */
 
 import { assert } from "../../base/assert.ts";
-import { copyBytes } from "../../base/bytes/bytes.ts";
+import { copyBytes, copyFewBytes } from "../../base/bytes/bytes.ts";
 import type { File } from "../../base/disk/file-system.ts";
 import { freeBuffer } from "../../base/memory/slab-pool.ts";
 import { Uint32List } from "../../base/memory/uint32-list.ts";
@@ -275,7 +275,7 @@ export class TableBuilder {
     if (keyBytes + subKeyBytes > this.#lastBytes.length) {
       this.#lastBytes = new Uint8Array((keyBytes + subKeyBytes) * 2);
     }
-    copyBytes(record.bytes, record.keyStart, record.keyEnd, this.#lastBytes, 0);
+    copyFewBytes(record.bytes, record.keyStart, record.keyEnd, this.#lastBytes, 0);
     if (subKeyBytes !== 0) {
       copyBytes(record.bytes, record.subKeyStart, record.subKeyEnd, this.#lastBytes, keyBytes);
     }

@@ -76,13 +76,8 @@ export class TableIndex implements BlockRange {
     const offsets = new Uint32Array(count + 1);
     offsets.set(words.subarray(count, 2 * count));
     offsets[count] = fingerprints.offset;
-    if (offsets[0] !== 0) fail("the first block is not at the start of the table");
-    for (let i = 0; i < count; i++) {
-      if (offsets[i]! + BLOCK_TRAILER_BYTES > offsets[i + 1]!) fail("block offsets do not ascend");
-      if (offsets[i + 1]! - offsets[i]! > STORED_BYTES_MAX) fail("a block is impossibly large");
-      if (i > 0 && i !== blockCount && prefixes[i - 1]! > prefixes[i]!)
-        fail("block prefixes do not ascend");
-    }
+    const fault = faultOfBlocks(offsets, prefixes, blockCount);
+    if (fault !== undefined) fail(fault);
     this.blockCount = blockCount;
     this.storedBlockCount = count;
     this.names = nameBlockCount === 0 ? undefined : rangeOf(prefixes, blockCount, count);
@@ -339,3 +334,19 @@ const blockBefore = (
   }
   return Math.max(first, low - 1);
 };
+
+/** Returns what is wrong with the blocks' entries. In the constructor, this loop would have all of that compiled (`bench tables`). */
+function faultOfBlocks(
+  offsets: Uint32Array,
+  prefixes: Uint32Array,
+  blockCount: number,
+): string | undefined {
+  if (offsets[0] !== 0) return "the first block is not at the start of the table";
+  for (let i = 0; i < prefixes.length; i++) {
+    if (offsets[i]! + BLOCK_TRAILER_BYTES > offsets[i + 1]!) return "block offsets do not ascend";
+    if (offsets[i + 1]! - offsets[i]! > STORED_BYTES_MAX) return "a block is impossibly large";
+    if (i > 0 && i !== blockCount && prefixes[i - 1]! > prefixes[i]!)
+      return "block prefixes do not ascend";
+  }
+  return undefined;
+}

@@ -73,6 +73,9 @@ export class TableWriter {
   #partition = -1;
   /** Cuts that are behind. */
   #cutCount = 0;
+  /** Copied from the options. The shapes in a job's message vary, and each new one discards compiled code (`bench tables`). */
+  readonly #cuts: Float64Array;
+  readonly #targetBytes: number;
 
   /** `cleanSequence`: see TableMeta. `replaced`: what the records that are added replace. */
   constructor(
@@ -84,6 +87,8 @@ export class TableWriter {
     this.#replaced = replaced;
     this.#fileSystem = fileSystem;
     this.#options = options;
+    this.#cuts = Float64Array.from([...options.cuts, Number.POSITIVE_INFINITY]);
+    this.#targetBytes = options.targetTableBytes;
     this.#cleanSequence = cleanSequence;
     this.#slotsPerPartition = SLOT_COUNT / options.partitions;
     this.#spareBytes = Math.min(
@@ -125,7 +130,7 @@ export class TableWriter {
     const isDue =
       this.#passCuts(record) ||
       partition !== this.#partition ||
-      (this.#builder?.estimatedBytes ?? 0) >= this.#options.targetTableBytes;
+      (this.#builder?.estimatedBytes ?? 0) >= this.#targetBytes;
     this.#partition = partition;
     // When the ids run out the last table grows beyond its target instead.
     if (isFirstOfSpace || (isDue && this.#nextId < this.#endId)) this.#startTable();
@@ -133,11 +138,8 @@ export class TableWriter {
 
   /** Whether a cut lies between the last record and this one. */
   #passCuts({ slot, hash }: RecordView): boolean {
-    const { cuts } = this.#options;
     const before = this.#cutCount;
-    while (this.#cutCount < cuts.length && cuts[this.#cutCount]! <= positionOf(slot, hash)) {
-      this.#cutCount++;
-    }
+    while (this.#cuts[this.#cutCount]! <= positionOf(slot, hash)) this.#cutCount++;
     return this.#cutCount > before;
   }
 
