@@ -317,7 +317,7 @@ const otherReleases = new Set(pairs(OF_OTHER_RELEASES).map(([name]) => name));
  * a missing one gets an error. Any other module might check passwords or filter commands, and is refused.
  */
 const BUNDLED_MODULE = /(^|\/)(redisbloom|redisearch|rejson|redistimeseries)\.so$/;
-const OF_BUNDLED_MODULE = /^(bf|cf|search|ts)-/;
+const OF_BUNDLED_MODULE = /^(bf|cf|search(?!-default-scorer$)|ts)-/;
 
 /** Whether the line is for another release than Redis 7.0, and has no effect here. */
 export function isOfOtherRelease(name: string, args: readonly string[]): boolean {

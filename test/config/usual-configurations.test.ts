@@ -68,6 +68,11 @@ test("the settings of GitLab's package start dkv", () => {
   expect(config.renamedCommands).toMatchObject([{ from: "KEYS", to: "" }]);
 });
 
+test("search-default-scorer takes effect", () => {
+  const config = load("--search-default-scorer", "TFIDF");
+  expect(config.get("search-default-scorer")).toBe("tfidf");
+});
+
 test("the modules that come with Redis 8 and their directives have no effect, and other modules end the start", () => {
   const lines = ["loadmodule /lib/redisearch.so TIMEOUT 5", "search-timeout 5", "bf-error-rate 1"];
   expect(load(writeFile(...lines), "--loadmodule", "rejson.so").warnings).toEqual([

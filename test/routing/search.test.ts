@@ -58,6 +58,34 @@ test("a set sends the fields of hashes to a node of 0.7.0, which knows no encode
   expect(`${answers}`).toContain('"fields":[["t","a"]]');
 });
 
+test("beside a node of 0.7.0, all sets give scores and JSON values as that node does", async () => {
+  const { cluster } = fixture;
+  const [first, second] = [cluster.keyOf(0, 0, "m:z"), cluster.keyOf(1, 0, "m:a")];
+  const [standard, unranked] = (
+    await ask(
+      client,
+      "FT.CREATE mixed ON JSON PREFIX 1 m: SCHEMA $.t TEXT $.k AS k TAG",
+      `JSON.SET ${first} $ {"t":"x","n":null}`,
+      `JSON.SET ${second} $ {"t":"x","n":null,"k":"b"}`,
+      "FT.SEARCH mixed x WITHSCORES",
+      "FT.SEARCH mixed * WITHSCORES",
+    )
+  ).slice(-2);
+  cluster.oldVersion = "0.7.0";
+  cluster.oldNodes.add(cluster.writer(1).id);
+  cluster.tellAll();
+  const replies = await ask(
+    client,
+    "FT.SEARCH mixed x WITHSCORES SCORER TFIDF",
+    "FT.SEARCH mixed ~@k:{b} WITHSCORES",
+    ...[2, 3].map((dialect) => `FT.AGGREGATE mixed * LOAD 1 $.n DIALECT ${dialect}`),
+  );
+  cluster.oldNodes.clear();
+  cluster.tellAll();
+  const asText = expect.stringMatching(/\nnull\r.*\nnull\r/s);
+  expect(replies).toEqual([standard!, unranked!, asText, asText]);
+});
+
 test("FT.TAGVALS has the tags of all sets, each once", async () => {
   const writes = [0, 1].map((set) => `HSET ${fixture.cluster.keyOf(set, 0, "t:")} t a,${set}`);
   await ask(client, "FT.CREATE tagged PREFIX 1 t: SCHEMA t TAG", ...writes);

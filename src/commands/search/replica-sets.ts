@@ -29,7 +29,7 @@ export interface RowsQuestion {
   readonly created: number;
   readonly fieldCount: number;
   readonly words: readonly string[];
-  /** Missing if a node of 0.7.0 asks. Its stages compute with the texts of a row, so these must not be arrays. It knows no encoded hashes either. */
+  /** Missing if a node of 0.7.0 asks or answers. Its stages compute with the texts of a row, so these must not be arrays. It knows no encoded hashes either. */
   readonly readsValues?: true;
   /** The field of FT.TAGVALS. A node of 0.7.0 ignores it, and answers the words. */
   readonly tagField?: string;

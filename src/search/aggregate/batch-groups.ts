@@ -1,7 +1,7 @@
 /** Gives batches of cached values to a GROUPBY that is the first stage. It makes no object for a row (`bench search`). */
 import type { RowValue } from "../expressions/row-values.ts";
 import { BATCH_ROWS, type CachedValue, type ValueBatch } from "../query/row-fields.ts";
-import type { Accumulator, ReducedRow } from "./reducers.ts";
+import { type Accumulator, type ReducedRow, RunningSum } from "./reducers.ts";
 
 export interface BatchProperty {
   readonly name: string;
@@ -16,6 +16,10 @@ export interface OpenGroups {
 }
 
 const NO_NUMBERS = new Float64Array(BATCH_ROWS).fill(Number.NaN);
+const ONES = new Float64Array(BATCH_ROWS).fill(1);
+/** For each code of a text: the group of its last row, before and after the split. */
+const OLD_GROUP_OF_CODE = new Int32Array(BATCH_ROWS);
+const NEW_GROUP_OF_CODE = new Int32Array(BATCH_ROWS);
 const GROUP_OF_ROW = new Int32Array(BATCH_ROWS);
 
 /** It stands for the current row of its batch, too. */
@@ -68,25 +72,63 @@ export class BatchGroups implements ReducedRow {
       this.#reduce(groups.map((accumulators) => accumulators[at]!));
   }
 
+  #summedBy(accumulator: Accumulator): Float64Array {
+    if (!(accumulator instanceof RunningSum)) return NO_NUMBERS;
+    if (accumulator.property === undefined) return ONES;
+    this.#choose(accumulator.property);
+    return this.#numbers;
+  }
+
   /** Takes one accumulator for each group. */
   #reduce(accumulators: readonly Accumulator[]): void {
+    const numbers = this.#summedBy(accumulators[0]!);
     for (let row = 0, { count } = this.#batch; row < count; row++) {
+      row = addNumbers(accumulators as RunningSum[], numbers, row, count);
+      if (row === count) return;
       this.#row = row;
       accumulators[GROUP_OF_ROW[row]!]!.add(this);
     }
   }
 }
 
+/** Adds the rows [from, to) to their groups. Returns the first one without a number, or `to`. */
+function addNumbers(
+  sums: readonly RunningSum[],
+  numbers: Float64Array,
+  from: number,
+  to: number,
+): number {
+  let row = from;
+  for (; row < to && !Number.isNaN(numbers[row]); row++) {
+    const running = sums[GROUP_OF_ROW[row]!]!;
+    running.sum += numbers[row]!;
+    running.count++;
+  }
+  return row;
+}
+
 /** Divides the groups of the rows by one more column. Returns the first row of each new group. */
 function splitGroups(batch: ValueBatch, column: number, groupCount: number): number[] {
   const byValue = Array.from({ length: groupCount }, () => new Map<CachedValue, number>());
   const firstRows: number[] = [];
-  for (let row = 0; row < batch.count; row++) {
-    const known = byValue[GROUP_OF_ROW[row]!]!;
+  const numbers = batch.numbers[column]!;
+  const { codes } = batch.coded[column]!;
+  OLD_GROUP_OF_CODE.fill(-1);
+  for (let row = 0, { count } = batch; row < count; row++) {
+    const old = GROUP_OF_ROW[row]!;
+    const code = codes[row]!;
+    const isText = Number.isNaN(numbers[row]);
+    if (isText && OLD_GROUP_OF_CODE[code] === old) {
+      GROUP_OF_ROW[row] = NEW_GROUP_OF_CODE[code]!;
+      continue;
+    }
     const value = batch.valueAt(column, row);
-    const group = known.get(value);
-    GROUP_OF_ROW[row] = group ?? firstRows.length;
-    if (group === undefined) known.set(value, firstRows.push(row) - 1);
+    const group = byValue[old]!.get(value) ?? firstRows.length;
+    if (group === firstRows.length) byValue[old]!.set(value, firstRows.push(row) - 1);
+    GROUP_OF_ROW[row] = group;
+    if (!isText) continue;
+    OLD_GROUP_OF_CODE[code] = old;
+    NEW_GROUP_OF_CODE[code] = group;
   }
   return firstRows;
 }

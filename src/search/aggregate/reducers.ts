@@ -35,9 +35,32 @@ export type Reducer = (memory: QueryMemory) => Accumulator;
 /** `takeProperty` takes the next of the reducer's arguments as a property. */
 type ReducerParser = (takeProperty: () => string, words: SearchArguments) => Reducer;
 
-function counting(): Accumulator {
-  let count = 0;
-  return { add: () => count++, result: () => count };
+/** COUNT has no property. A batch adds its plain numbers to the fields itself (batch-groups.ts). */
+export class RunningSum implements Accumulator {
+  readonly property: string | undefined;
+  sum = 0;
+  count = 0;
+  readonly #isMean: boolean;
+
+  constructor(property: string | undefined, isMean: boolean) {
+    this.property = property;
+    this.#isMean = isMean;
+  }
+
+  add(row: ReducedRow): void {
+    const number = this.property === undefined ? 1 : toNumber(row.get(this.property));
+    if (Number.isNaN(number)) return;
+    this.sum += number;
+    this.count++;
+  }
+
+  result(): number {
+    return this.#isMean && this.count > 0 ? this.sum / this.count : this.sum;
+  }
+}
+
+function summing(property?: string, isMean = false): Reducer {
+  return () => new RunningSum(property, isMean);
 }
 
 function onNumbers(property: string, add: (number: number) => void): Accumulator["add"] {
@@ -48,11 +71,7 @@ function onNumbers(property: string, add: (number: number) => void): Accumulator
 }
 
 /** Without any number the result is 0. */
-function combining(
-  property: string,
-  combine: (one: number, other: number) => number,
-  isMean = false,
-): Reducer {
+function combining(property: string, combine: (one: number, other: number) => number): Reducer {
   return () => {
     let combined = 0;
     let count = 0;
@@ -60,7 +79,7 @@ function combining(
       add: onNumbers(property, (number) => {
         combined = count++ === 0 ? number : combine(combined, number);
       }),
-      result: () => (isMean && count > 0 ? combined / count : combined),
+      result: () => combined,
     };
   };
 }
@@ -143,15 +162,13 @@ const firstValue: ReducerParser = (takeProperty, words) => {
   };
 };
 
-const plus = (one: number, other: number): number => one + other;
-
 export const REDUCERS = new Map<string, ReducerParser>([
-  ["COUNT", () => counting],
+  ["COUNT", () => summing()],
   ["COUNT_DISTINCT", (take) => distinct(take(), false)],
   ["COUNT_DISTINCTISH", (take) => distinct(take(), false)],
   ["TOLIST", (take) => distinct(take(), true)],
-  ["SUM", (take) => combining(take(), plus)],
-  ["AVG", (take) => combining(take(), plus, true)],
+  ["SUM", (take) => summing(take())],
+  ["AVG", (take) => summing(take(), true)],
   ["MIN", (take) => combining(take(), Math.min)],
   ["MAX", (take) => combining(take(), Math.max)],
   ["STDDEV", (take) => deviation(take())],

@@ -145,6 +145,23 @@ export class NumberColumn extends Column<number, Float64Array> {
     return to;
   }
 
+  /**
+   * Clears the bits of words[from, to) whose documents have no value within the bounds. Returns the place of the first word with an
+   * unknown value, or `to`.
+   */
+  keepWithin(words: Int32Array, from: number, to: number, least: number, most: number): number {
+    for (let at = from; at < to; at++) {
+      const word = words[at]!;
+      if (word === 0) continue;
+      const chunk = this.chunks[at >>> (CHUNK_SHIFT - 5)];
+      const first = (at << 5) & MASK;
+      if (chunk === undefined || (word & ~chunk.known[first >>> 5]!) !== 0) return at;
+      chunk.usedMs = this.host.memory.nowMs;
+      words[at] = bitsWithin(word, chunk.values, first, least, most);
+    }
+    return to;
+  }
+
   protected makeValues(): Float64Array {
     return new Float64Array(CHUNK_DOCUMENTS);
   }
@@ -154,6 +171,35 @@ export class NumberColumn extends Column<number, Float64Array> {
     return true;
   }
 }
+
+/** A branch for each value would be slower (`bench search`). */
+function bitsWithin(
+  word: number,
+  values: Float64Array,
+  first: number,
+  least: number,
+  most: number,
+): number {
+  let kept = 0;
+  if (word === -1)
+    for (let at = first + 31; at >= first; at--)
+      kept = (kept << 1) | (+(values[at]! >= least) & +(values[at]! <= most));
+  else
+    for (let left = word; left !== 0; left &= left - 1) {
+      const bit = 31 - Math.clz32(left & -left);
+      kept |= (+(values[first + bit]! >= least) & +(values[first + bit]! <= most)) << bit;
+    }
+  return kept;
+}
+
+/** The texts of some rows. Rows with a frequent text mostly share its code. */
+export interface CodedTexts {
+  /** For each row, a place in `texts`. */
+  readonly codes: Int32Array;
+  texts: string[];
+}
+
+const CODES_OF_COMMON = new Int32Array(COMMON_TEXTS_MAX);
 
 /** All texts that a chunk has ever had, except "", are within these. Both are "" if there were none. */
 export interface TextBounds {
@@ -176,6 +222,20 @@ class Texts implements TextBounds {
     if (code < 0) return this.common[~code]!;
     const start = code >>> LENGTH_BITS;
     return latin1Of(this.bytes, start, start + (code & TEXT_BYTES_MAX));
+  }
+
+  copy(documents: Int32Array, from: number, to: number, { codes, texts }: CodedTexts): void {
+    CODES_OF_COMMON.fill(-1);
+    for (let row = from; row < to; row++) {
+      const at = documents[row]! & MASK;
+      const common = ~this.codes[at]!;
+      let code = common < 0 ? -1 : CODES_OF_COMMON[common]!;
+      if (code < 0) {
+        code = texts.push(this.get(at)) - 1;
+        if (common >= 0) CODES_OF_COMMON[common] = code;
+      }
+      codes[row] = code;
+    }
   }
 
   compare(at: number, other: string): number {
@@ -220,12 +280,12 @@ export class TextColumn extends Column<string, Texts> {
   }
 
   /** As NumberColumn.copy(). */
-  copy(documents: Int32Array, from: number, to: number, into: string[]): number {
+  copy(documents: Int32Array, from: number, to: number, into: CodedTexts): number {
     for (let at = from; at < to; ) {
       const end = this.knownEnd(documents, at, to);
       if (end === at) return at;
-      for (const texts = this.valuesAround(documents[at]!)!; at < end; at++)
-        into[at] = texts.get(documents[at]! & MASK);
+      this.valuesAround(documents[at]!)!.copy(documents, at, end, into);
+      at = end;
     }
     return to;
   }

@@ -115,6 +115,44 @@ export class DocumentSet {
     return words;
   }
 
+  copyWords(): Int32Array {
+    return this.#words?.slice() ?? this.toWords();
+  }
+
+  get isBitmap(): boolean {
+    return this.#words !== undefined;
+  }
+
+  /**
+   * Visits the members that both sets have in the words [from, to), as runs of places. Sets that are nearly equal have few runs.
+   * REQUIRES: both are bitmaps.
+   */
+  visitCommon(
+    other: DocumentSet,
+    from: number,
+    to: number,
+    visit: (place: number, otherPlace: number, count: number) => void,
+  ): void {
+    const words = this.#words!;
+    const others = other.#words!;
+    const places = this.#wordPlaces;
+    const otherPlaces = other.#wordPlaces;
+    const end = Math.min(to, words.length, others.length);
+    for (let at = from; at < end; at++) {
+      const place = places[at]!;
+      const otherPlace = otherPlaces[at]!;
+      if (words[at] === others[at]) {
+        while (at + 1 < end && words[at + 1] === others[at + 1]) at++;
+        visit(place, otherPlace, places[at]! + bitsIn(words[at]!) - place);
+        continue;
+      }
+      for (let both = words[at]! & others[at]!; both !== 0; both &= both - 1) {
+        const below = (both - 1) & ~both;
+        visit(place + bitsIn(words[at]! & below), otherPlace + bitsIn(others[at]! & below), 1);
+      }
+    }
+  }
+
   and(other: DocumentSet): DocumentSet {
     if (this.count > other.count) return other.and(this);
     if (this.count === 0 || (other.count === other.end && other.end >= this.end)) return this;
@@ -129,7 +167,7 @@ export class DocumentSet {
   without(other: DocumentSet): DocumentSet {
     if (other.count === 0) return this;
     if (this.#list !== undefined) return this.#filtered(other, false);
-    const words = this.#words?.slice() ?? this.toWords();
+    const words = this.copyWords();
     if (other.#list === undefined) {
       const removed = other.toWords();
       for (let at = Math.min(words.length, removed.length) - 1; at >= 0; at--)
@@ -203,14 +241,6 @@ export class SetBuilder implements DocumentSink {
     const list = this.#list;
     if (list.length > 0 && list[list.length - 1]! >= document) this.#isAscending = false;
     if (list.push(document) > this.#listLengthMax) this.#toWords();
-  }
-
-  /** Adds the first `count` documents. REQUIRES: they are below the end. */
-  addSome(documents: Int32Array, count: number): void {
-    let at = 0;
-    for (; at < count && this.#words === undefined; at++) this.add(documents[at]!);
-    for (const words = this.#words!; at < count; at++)
-      words[documents[at]! >>> 5]! |= 1 << documents[at]!;
   }
 
   addAll(set: DocumentSet): void {

@@ -77,7 +77,12 @@ class TermScan implements DocumentSink {
     const lastZone = this.#isText ? (this.#end - 1) >> ZONE_SHIFT : 0;
     const countMax = this.#count + STEP_POSTINGS;
     for (let seeks = 0; this.#zone <= lastZone; this.#zone++) {
-      if (this.#isText && this.#next === undefined && !filters.mayHave(this.#zone, hash)) continue;
+      if (
+        this.#isText &&
+        this.#next === undefined &&
+        filters.read(this.#zone, this.#term, hash, this)
+      )
+        continue;
       if (seeks++ === STEP_SEEKS || this.#count >= countMax) return undefined;
       this.#next = postings.scanZone(range, this.#next ?? this.#zone, STEP_ITEMS, this);
       if (this.#next !== undefined) return undefined;

@@ -1,10 +1,12 @@
 /**
  * A Bloom filter of the words and stems in each full zone (index/index-trees.ts), so that a rare word seeks only in its own zones.
- * A write only adds to a filter, which is harmless if the write is taken back.
+ * A write only adds to a filter, which is harmless if the write is taken back. While memory is plentiful, a filter also gets
+ * the postings of its rare words.
  */
 import type { DerivedCache } from "../../base/memory/derived-memory.ts";
-import { ZONE_SHIFT } from "../index/index-trees.ts";
+import { type DocumentSink, type PostingRun, ZONE_SHIFT } from "../index/index-trees.ts";
 import type { SearchIndex } from "../index/search-index.ts";
+import { RARE_WORDS_BYTES_MAX, RareWords } from "./rare-words.ts";
 
 /** A zone gets its filter after so many seeks that found nothing. */
 const VAIN_SEEKS_MIN = 16;
@@ -31,6 +33,7 @@ function bitsOf(hash: number): number {
 class ZoneFilter implements DerivedCache {
   usedMs = 0;
   words = new Int32Array(WORDS_MAX);
+  rareWords: RareWords | undefined = undefined;
   termCount = 0;
   isReady = false;
   /** Where the scan that fills it continues. */
@@ -45,10 +48,22 @@ class ZoneFilter implements DerivedCache {
     return (~this.words[hash & (this.words.length - 1)]! & bitsOf(hash)) === 0;
   }
 
-  readonly add = (term: string): void => {
-    const hash = hashOfTerm(term);
-    if (!this.has(hash)) this.termCount++;
+  get bytes(): number {
+    return this.words.byteLength + (this.rareWords?.bytes ?? 0);
+  }
+
+  /** Returns true if the term is surely new. */
+  add(hash: number): boolean {
+    if (this.has(hash)) return false;
+    this.termCount++;
     this.words[hash & (this.words.length - 1)]! |= bitsOf(hash);
+    return true;
+  }
+
+  /** A term that is new here has no earlier run. */
+  readonly addRun = (term: string, run: PostingRun): void => {
+    const hash = hashOfTerm(term);
+    if (this.add(hash) && run.isLast) this.rareWords?.add(term, hash, run);
   };
 
   /** Whether a new filter would be much better. */
@@ -64,6 +79,7 @@ class ZoneFilter implements DerivedCache {
     const folded = new Int32Array(length);
     for (let at = 0; at < WORDS_MAX; at++) folded[at & (length - 1)]! |= this.words[at]!;
     this.words = folded;
+    this.rareWords?.finish();
     this.isReady = true;
   }
 }
@@ -78,11 +94,14 @@ export class ZoneFilters {
     this.#index = index;
   }
 
-  mayHave(zone: number, hash: number): boolean {
+  /** Adds the term's documents in the zone. Returns false instead if that takes a seek. */
+  read(zone: number, term: string, hash: number, into: DocumentSink): boolean {
     const filter = this.#filters.get(zone);
-    if (filter === undefined || !filter.isReady) return true;
+    if (filter === undefined || !filter.isReady) return false;
     filter.usedMs = this.#index.cacheHost.memory.nowMs;
-    return filter.has(hash);
+    return (
+      !filter.has(hash) || filter.rareWords?.read(term, hash, zone << ZONE_SHIFT, into) === true
+    );
   }
 
   noteVainSeek(zone: number): void {
@@ -98,7 +117,8 @@ export class ZoneFilters {
   notePosting(term: string, document: number): void {
     const filter = this.#filters.get(document >>> ZONE_SHIFT);
     if (filter === undefined) return;
-    filter.add(term);
+    const hash = hashOfTerm(term);
+    if (!filter.add(hash)) filter.rareWords?.forget(term, hash);
     if (filter.isCrowded) this.#index.cacheHost.memory.discard(filter);
   }
 
@@ -109,10 +129,10 @@ export class ZoneFilters {
     if (filter === undefined) return false;
     filter.next = this.#index
       .open()
-      .postings.visitWords(zone!, filter.next, STEP_ITEMS, filter.add);
+      .postings.visitWords(zone!, filter.next, STEP_ITEMS, filter.addRun);
     if (filter.next !== undefined) return true;
     filter.finish();
-    this.#index.cacheHost.memory.take(filter, filter.words.byteLength);
+    this.#index.cacheHost.memory.take(filter, filter.bytes);
     this.#wanted.delete(zone!);
     return true;
   };
@@ -121,7 +141,9 @@ export class ZoneFilters {
     const { memory } = this.#index.cacheHost;
     if (!memory.makeRoom(WORDS_MAX * Int32Array.BYTES_PER_ELEMENT)) return undefined;
     const filter = new ZoneFilter(() => this.#filters.delete(zone));
-    memory.take(filter, filter.words.byteLength);
+    if (2 * (memory.usedBytes + filter.bytes + RARE_WORDS_BYTES_MAX) <= memory.capacityBytes)
+      filter.rareWords = new RareWords();
+    memory.take(filter, filter.bytes);
     this.#filters.set(zone, filter);
     return filter;
   }

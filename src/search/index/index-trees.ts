@@ -131,6 +131,15 @@ export interface DocumentSink {
   add(document: number, frequency: number): void;
 }
 
+/** It is valid until the tree is used again. */
+export interface PostingRun {
+  readonly view: DataView;
+  readonly start: number;
+  readonly end: number;
+  /** Whether no run of the term can follow in its bucket. */
+  readonly isLast: boolean;
+}
+
 class IndexTree {
   readonly items: ItemTree;
 
@@ -403,12 +412,12 @@ export class PostingTree extends IndexTree {
     return undefined;
   }
 
-  /** Visits the words and stems of a zone, some more than once. Takes and returns where it continues, as scanZone() does. */
+  /** Visits the runs of the words and stems of a zone. Takes and returns where it continues, as scanZone() does. */
   visitWords(
     zone: number,
     from: string | undefined,
     itemCount: number,
-    visit: (term: string) => void,
+    visit: (term: string, run: PostingRun) => void,
   ): string | undefined {
     const { items } = this;
     let has = items.seek(from === undefined ? key.ofKind(zone, TermKind.STEM) : key.ofText(from));
@@ -416,7 +425,7 @@ export class PostingTree extends IndexTree {
       const { page, index } = items;
       const term = termAt(page, index);
       if (page.view.getUint16(page.keyAt(index)) !== zone || term[0]! > TermKind.WORD) break;
-      if (isOfText(term)) visit(term);
+      if (isOfText(term)) visit(term, runAt(page, index));
       if (--left === 0) return `${keyText(page, index)}\0`;
       has = isOfText(term) ? items.next() : items.seek(key.ofKind(zone, TermKind.WORD));
     }
@@ -493,12 +502,29 @@ function writePosting(page: ItemPage, at: number, document: number, frequency: n
   page.bytes[at + FREQUENCY_OFFSET] = frequency;
 }
 
+/** Adds the documents of the run in view[start, end). `neighbour` is any number of its bucket. */
+export function addRun(
+  into: DocumentSink,
+  view: DataView,
+  start: number,
+  end: number,
+  neighbour: number,
+): void {
+  const base = neighbour & ~BUCKET_MASK;
+  for (let at = start; at < end; at += POSTING_BYTES)
+    into.add(base | view.getUint16(at), view.getUint8(at + FREQUENCY_OFFSET));
+}
+
 function addDocuments(into: DocumentSink, page: ItemPage, index: number): void {
+  const start = page.valueAt(index);
+  addRun(into, page.view, start, page.valueEnd(index), page.view.getInt32(start - BOUND_BYTES));
+}
+
+function runAt(page: ItemPage, index: number): PostingRun {
   const { view } = page;
   const start = page.valueAt(index);
-  const base = view.getInt32(start - BOUND_BYTES) & ~BUCKET_MASK;
-  for (let at = start, end = page.valueEnd(index); at < end; at += POSTING_BYTES)
-    into.add(base | view.getUint16(at), view.getUint8(at + FREQUENCY_OFFSET));
+  const isLast = (view.getInt32(start - BOUND_BYTES) & BUCKET_MASK) === BUCKET_MASK;
+  return { view, start, end: page.valueEnd(index), isLast };
 }
 
 function visitNumbers(

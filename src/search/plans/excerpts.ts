@@ -125,8 +125,12 @@ function* excerptOf(split: SplitText, style: TextStyle): Steps<string> {
     const context = Math.floor((wordCount - (fragment.end - fragment.start)) / 2);
     const start = Math.max(end, fragment.start - context);
     end = Math.min(fragments[at + 1]?.start ?? length, fragment.end + context);
+    // Redis takes a word at the very end of the text for a cut one, and leaves it out of the context.
+    const isCut = end > fragment.end && split.ends[end - 1] === split.text.length;
+    if (isCut) end--;
+    const gap = isCut && end === fragment.end ? split.text[split.ends[end - 1]!]! : "";
     memory.use(separator.length);
-    shown += (yield* textOf(split, { start, end }, style)) + separator;
+    shown += (yield* textOf(split, { start, end }, style)) + gap.replace(BLANKS, " ") + separator;
   }
   return shown;
 }

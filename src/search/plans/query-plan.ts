@@ -83,14 +83,15 @@ export function resolveLoads(
   loads: readonly LoadedField[],
   definition: IndexDefinition,
 ): LoadedField[] {
-  return loads.flatMap((load) => {
-    const field = findField(definition, load.identifier);
-    if (field !== undefined) return { ...load, identifier: field.identifier };
-    if (!definition.isJson) return load;
-    return load.identifier.startsWith("$")
-      ? { ...load, identifier: parsePath(load.identifier).source }
-      : [];
-  });
+  const resolved: LoadedField[] = [];
+  for (const { identifier, name } of loads) {
+    const field = findField(definition, identifier);
+    if (field !== undefined || !definition.isJson)
+      resolved.push({ identifier: field?.identifier ?? identifier, name });
+    else if (identifier.startsWith("$"))
+      resolved.push({ identifier: parsePath(identifier).source, name });
+  }
+  return resolved;
 }
 
 /** Returns the distances of a row that the query has named. */
@@ -131,22 +132,22 @@ function partCountOf({ key, score, values, encoded }: ShownRow): number {
 }
 
 function replyRow(reply: ReplyWriter, { key, score, values, encoded }: ShownRow): void {
-  const label = (name: string) => reply.protocol === 3 && reply.simple(name);
+  const hasLabels = reply.protocol === 3;
   if (key !== undefined) {
-    label("id");
+    if (hasLabels) reply.simple("id");
     reply.bulkLatin1(key);
   }
   if (score !== undefined) {
-    label("score");
+    if (hasLabels) reply.simple("score");
     reply.double(`${score}`);
   }
   if (encoded !== undefined) {
-    label("extra_attributes");
+    if (hasLabels) reply.simple("extra_attributes");
     reply.map(encoded.count);
     reply.rawLatin1(encoded.bulks);
   }
   if (values === undefined) return;
-  label("extra_attributes");
+  if (hasLabels) reply.simple("extra_attributes");
   reply.map(values.size);
   for (const [name, value] of values) {
     reply.bulkLatin1(name);

@@ -148,7 +148,8 @@ export class SearchPlan implements QueryPlan {
     if (this.#sort === undefined) {
       if (nearest !== undefined) return { by: nearest, isDescending: false };
       const isRanked =
-        scoredWords(condition).length > 0 || scoreFieldOf(this.#definition) !== undefined;
+        scoredWords(condition, this.#options.scorer).length > 0 ||
+        scoreFieldOf(this.#definition) !== undefined;
       return isRanked ? { by: "score", isDescending: true } : undefined;
     }
     const { name, isDescending } = this.#sort;

@@ -87,6 +87,12 @@ export class SortedRows<Row> {
     return this.rows.length < this.#count ? undefined : this.rows.at(-1);
   }
 
+  /** REQUIRES: there is room, and the row comes after all others. */
+  append(row: Row): void {
+    this.#memory.use(this.#order.bytesOf(row));
+    this.rows.push(row);
+  }
+
   add(row: Row): void {
     const { rows } = this;
     const { compare, bytesOf } = this.#order;

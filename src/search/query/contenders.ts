@@ -1,79 +1,109 @@
-/** Of any number of documents with numeric ranks, keeps those that may be among the lowest few. NaN ties with Infinity here. */
-const STEP_RANKS = 4096;
+/**
+ * Of any number of documents with numeric ranks, keeps those that may be among the lowest few. NaN ties with Infinity here.
+ *
+ * A sorted sample suggests bounds around the wanted places, and a count confirms them. So a deep page takes a few passes, and no heap.
+ */
+const TIES_MAX = 8192;
 const SPARE_COUNT = 16;
-/** For each wanted document: its rank in the heap, and room for four contenders. */
-export const CONTENDER_BYTES = 56;
+const SAMPLE = new Float64Array(128);
+/** The first try of a bound leaves so many samples as a margin. */
+const MARGIN_SAMPLES = 8;
+/** Steps of this share meet no period of the data. */
+const GOLDEN_SHARE = (Math.sqrt(5) - 1) / 2;
+/** A pass that keeps this share of the contenders has met ties. */
+const STUCK_SHARE = 0.75;
+/** For each wanted document: room for four contenders. */
+export const CONTENDER_BYTES = 48;
 
 export class Contenders {
   documents: Int32Array;
   ranks: Float64Array;
   count = 0;
-  /** The lowest ranks so far, with the highest of them on top. No wanted document has a rank above that. */
-  readonly #heap: Float64Array;
-  #heapCount = 0;
+  /** The number of documents that narrow() has removed because they come before the offset. */
+  skipped = 0;
+  readonly #wanted: number;
+  /** No wanted document has a rank above it. */
+  #bound = Number.POSITIVE_INFINITY;
 
   constructor(wanted: number) {
     this.documents = new Int32Array(2 * wanted + SPARE_COUNT);
     this.ranks = new Float64Array(this.documents.length);
-    this.#heap = new Float64Array(wanted);
-  }
-
-  get #bound(): number {
-    return this.#heapCount < this.#heap.length ? Number.POSITIVE_INFINITY : this.#heap[0]!;
+    this.#wanted = wanted;
   }
 
   /** Whether so many ranks are equal that the caller has to take the contenders out. */
   get isCrowded(): boolean {
-    return this.count > 2 * (this.#heap.length + STEP_RANKS);
+    return this.count > 2 * this.#wanted + TIES_MAX;
   }
 
   /** Takes the first `count` documents. The rank of each is its value times `sign`. */
   addSome(documents: Int32Array, values: Float64Array, count: number, sign: number): void {
-    for (let at = 0; at < count; at++) {
-      at = firstWithin(values, at, count, sign, this.#bound);
-      if (at < count) this.#add(documents[at]!, sign * values[at]!);
-    }
+    for (let at = 0; at < count; at = this.#fill(documents, values, at, count, sign))
+      if (this.count === this.ranks.length && !this.narrow(0)) this.#grow();
   }
 
-  #add(document: number, rank: number): void {
-    const heap = this.#heap;
-    const ordered = Number.isNaN(rank) ? Number.POSITIVE_INFINITY : rank;
-    if (ordered > this.#bound) return;
-    if (this.count === this.ranks.length) this.#makeRoom();
-    this.documents[this.count] = document;
-    this.ranks[this.count++] = rank;
-    if (this.#heapCount < heap.length) siftUp(heap, this.#heapCount++, ordered);
-    else if (ordered < heap[0]!) siftDown(heap, heap.length, ordered);
-  }
-
-  #makeRoom(): void {
+  /** Returns the place of the first document that has no room, or `to`. */
+  #fill(added: Int32Array, values: Float64Array, from: number, to: number, sign: number): number {
     const { documents, ranks } = this;
-    this.#prune(Number.NEGATIVE_INFINITY, this.#bound);
-    if (this.count < 0.75 * ranks.length) return;
+    const bound = this.#bound;
+    let { count } = this;
+    let at = from;
+    for (; at < to; at++) {
+      const rank = sign * values[at]!;
+      if (rank > bound) continue;
+      if (count === ranks.length) break;
+      documents[count] = added[at]!;
+      ranks[count++] = rank;
+    }
+    this.count = count;
+    return at;
+  }
+
+  #grow(): void {
+    const { documents, ranks } = this;
     this.documents = new Int32Array(2 * ranks.length);
     this.ranks = new Float64Array(2 * ranks.length);
     this.documents.set(documents);
     this.ranks.set(ranks);
   }
 
-  /** Removes those that surely come before `offset` in the order, and returns their number. Nothing may be added afterwards. */
-  *skip(offset: number): Generator<undefined, number> {
-    const heap = this.#heap;
-    const bound = this.#bound;
-    for (let last = this.#heapCount - 1; last > offset; last--) {
-      siftDown(heap, last, heap[last]!);
-      if (last % STEP_RANKS === 0) yield;
+  /**
+   * Removes some that surely come before `offset`, or after the wanted ones. Returns true if they were many, so that another call may
+   * pay. Nothing may be added after a call with an offset.
+   */
+  narrow(offset: number): boolean {
+    const { count, ranks } = this;
+    const first = offset - this.skipped;
+    const end = this.#wanted - this.skipped;
+    if (count <= end - first) return false;
+    const sample = this.#sample();
+    const margin = sample.length < count ? MARGIN_SAMPLES : 0;
+    let low =
+      first === 0 ? -1 : Math.floor((Math.min(first, count - 1) * sample.length) / count) - margin;
+    while (low >= 0 && countBelow(ranks, count, sample[low]!) > first) low -= MARGIN_SAMPLES;
+    let high = Math.floor(((end - 1) * sample.length) / count) + margin;
+    while (high < sample.length && countUpTo(ranks, count, sample[high]!) < end)
+      high += MARGIN_SAMPLES;
+    if (high < sample.length) this.#bound = Math.min(this.#bound, sample[high]!);
+    this.#prune(low < 0 ? Number.NEGATIVE_INFINITY : sample[low]!, this.#bound);
+    return this.count < STUCK_SHARE * count;
+  }
+
+  /** Returns some ranks in order; all if they are few. */
+  #sample(): Float64Array {
+    const { count, ranks } = this;
+    const isWhole = count <= SAMPLE.length;
+    const sample = isWhole ? SAMPLE.subarray(0, count) : SAMPLE;
+    const stride = isWhole ? 1 : count * GOLDEN_SHARE;
+    for (let at = 0, place = 0; at < sample.length; at++, place += stride) {
+      if (place >= count) place -= count;
+      const rank = ranks[Math.floor(place)]!;
+      sample[at] = Number.isNaN(rank) ? Number.POSITIVE_INFINITY : rank;
     }
-    return this.#prune(heap[0]!, bound);
+    return sample.sort();
   }
 
-  /** As skip(0). */
-  trim(): number {
-    return this.#prune(Number.NEGATIVE_INFINITY, this.#bound);
-  }
-
-  /** Returns the number of those below `least`. */
-  #prune(least: number, most: number): number {
+  #prune(least: number, most: number): void {
     const { documents, ranks, count } = this;
     const keepsMissing = +(most === Number.POSITIVE_INFINITY);
     let keptCount = 0;
@@ -87,35 +117,18 @@ export class Contenders {
       keptCount += (+(rank <= most) | keepsMissing) - isBelow;
     }
     this.count = keptCount;
-    return belowCount;
+    this.skipped += belowCount;
   }
 }
 
-function firstWithin(
-  values: Float64Array,
-  from: number,
-  to: number,
-  sign: number,
-  bound: number,
-): number {
-  let at = from;
-  while (at < to && sign * values[at]! > bound) at++;
-  return at;
+function countBelow(ranks: Float64Array, count: number, bound: number): number {
+  let found = 0;
+  for (let at = 0; at < count; at++) found += +(ranks[at]! < bound);
+  return found;
 }
 
-function siftUp(heap: Float64Array, last: number, rank: number): void {
-  let at = last;
-  for (; at > 0 && heap[(at - 1) >> 1]! < rank; at = (at - 1) >> 1) heap[at] = heap[(at - 1) >> 1]!;
-  heap[at] = rank;
-}
-
-/** Replaces the top. */
-function siftDown(heap: Float64Array, count: number, rank: number): void {
-  let at = 0;
-  for (let child = 1; child < count; at = child, child = 2 * at + 1) {
-    if (child + 1 < count) child += +(heap[child + 1]! > heap[child]!);
-    if (heap[child]! <= rank) break;
-    heap[at] = heap[child]!;
-  }
-  heap[at] = rank;
+function countUpTo(ranks: Float64Array, count: number, bound: number): number {
+  let found = 0;
+  for (let at = 0; at < count; at++) found += +(ranks[at]! <= bound);
+  return found;
 }

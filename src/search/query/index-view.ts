@@ -34,6 +34,8 @@ import { OBJECT_BYTES, type QueryMemory } from "./query-memory.ts";
 
 /** Items of a tree that one step reads. */
 export const STEP_ITEMS = 128;
+/** Words of a bitmap that one step handles. */
+export const STEP_WORDS = 1024;
 const BATCH_DOCUMENTS = 4096;
 /** Room for the work of one step. All queries share it. */
 export const BATCH = {
@@ -42,6 +44,11 @@ export const BATCH = {
 };
 /** A query holds the postings that it has read for their next use, up to so many bytes in all. */
 const HELD_BYTES_MAX = 32 * 1024;
+
+/** The page faults of a new buffer cost as much as the scores in it (`bench search`). So one buffer passes from query to query. */
+const SPARE_BYTES = 1 << 20;
+let spare: Uint8Array | undefined;
+let spareHolder: IndexView | undefined;
 
 export interface ViewParts {
   readonly index: SearchIndex;
@@ -89,6 +96,15 @@ export class IndexView {
 
   close(): void {
     this.index.followers.delete(this.changed);
+    if (spareHolder === this) spareHolder = undefined;
+  }
+
+  /** Returns a buffer that begins with so many zeros. It is valid until close(). */
+  borrow(bytes: number): ArrayBufferLike {
+    if (spareHolder !== undefined || bytes > SPARE_BYTES) return new ArrayBuffer(bytes);
+    spareHolder = this;
+    spare ??= new Uint8Array(SPARE_BYTES);
+    return spare.fill(0, 0, bytes).buffer;
   }
 
   get hasChanges(): boolean {

@@ -8,7 +8,7 @@
  * The result says nothing about documents that change meanwhile.
  */
 import type { Steps } from "../../store/jobs/job.ts";
-import { type DocumentSet, SetBuilder } from "../caches/document-set.ts";
+import { DocumentSet, SetBuilder } from "../caches/document-set.ts";
 import { type ReadNumbers, STEP_READS } from "../caches/read-column.ts";
 import type { IndexField } from "../index/catalog.ts";
 import {
@@ -19,7 +19,7 @@ import {
   type TermRange,
   valueOfTerm,
 } from "../index/terms.ts";
-import { BATCH, type IndexView, STEP_ITEMS } from "./index-view.ts";
+import { BATCH, type IndexView, STEP_ITEMS, STEP_WORDS } from "./index-view.ts";
 
 /** The test of one document costs about as much as so many items of a scan, and an item as much as so many values of a column. */
 const ITEMS_PER_TEST = 16;
@@ -119,7 +119,8 @@ class NumberFilter {
       }
     } else if (set.count > STEP_ITEMS && !this.#isWide)
       found = yield* scan(set.count / VALUES_PER_ITEM);
-    return found ?? (yield* this.#byColumn(set)) ?? (yield* scan(set.count * ITEMS_PER_TEST));
+    found ??= yield* set.list === undefined ? this.#narrowBitmap(set) : this.#narrowList(set);
+    return found ?? (yield* scan(set.count * ITEMS_PER_TEST));
   }
 
   get #isWide(): boolean {
@@ -131,36 +132,48 @@ class NumberFilter {
       document += (end / SAMPLE_COUNT) | 1
     ) {
       const number = this.#column.known.get(document) ?? Number.NaN;
-      if (number >= this.#least && number <= this.#most) count++;
+      if (this.#holds(number)) count++;
     }
     return count === WIDE_SAMPLES_MIN;
   }
 
-  /** Returns undefined if a document has several numbers. */
-  *#byColumn(set: DocumentSet): Steps<DocumentSet | undefined> {
+  #holds(number: number): boolean {
+    return number >= this.#least && number <= this.#most;
+  }
+
+  /** Returns undefined if a document has several numbers, as the next one does. */
+  *#narrowList(set: DocumentSet): Steps<DocumentSet | undefined> {
     const { documents, numbers } = BATCH;
-    const found = new SetBuilder(set.end);
+    const found: number[] = [];
     let place = 0;
     const testSome = (): void => {
       const count = this.#column.getSome(documents, set.read(place, documents), numbers);
-      found.addSome(documents, keepWithin(count, this.#least, this.#most));
+      for (let at = 0; at < count; at++) if (this.#holds(numbers[at]!)) found.push(documents[at]!);
       place += count;
     };
     while (place < set.count) {
       yield testSome;
       if (this.#view.caches.arrayFields.has(this.#field)) return undefined;
     }
-    return found.build();
+    return new DocumentSet(set.end, found);
   }
-}
 
-/** Moves the documents of the batch whose numbers are within the bounds to its start, and counts them. A branch would be slower. */
-function keepWithin(count: number, least: number, most: number): number {
-  const { documents, numbers } = BATCH;
-  let keptCount = 0;
-  for (let at = 0; at < count; at++) {
-    documents[keptCount] = documents[at]!;
-    keptCount += +(numbers[at]! >= least) & +(numbers[at]! <= most);
+  *#narrowBitmap(set: DocumentSet): Steps<DocumentSet | undefined> {
+    const words = set.copyWords();
+    let at = 0;
+    const testSome = (): void => {
+      const end = Math.min(words.length, at + STEP_WORDS);
+      at = this.#column.known.keepWithin(words, at, end, this.#least, this.#most);
+      if (at === end) return;
+      for (let bit = 0; bit < 32; bit++)
+        if ((words[at]! & (1 << bit)) !== 0 && !this.#holds(this.#column.get(32 * at + bit)))
+          words[at]! &= ~(1 << bit);
+      at++;
+    };
+    while (at < words.length) {
+      yield testSome;
+      if (this.#view.caches.arrayFields.has(this.#field)) return undefined;
+    }
+    return new DocumentSet(set.end, undefined, words);
   }
-  return keptCount;
 }

@@ -221,10 +221,8 @@ class NumberRanker {
       while (takenCount < contenders.count) yield takeSome;
       contenders.count = takenCount = 0;
     }
-    const skipped =
-      best === undefined && this.#offset > 0
-        ? yield* contenders.skip(this.#offset)
-        : contenders.trim();
+    while (contenders.narrow(best === undefined ? this.#offset : 0)) yield;
+    const { skipped } = contenders;
     best ??= new BestRows(this.#wanted - skipped, BY_RANK, memory);
     while (takenCount < contenders.count) yield takeSome;
     return { skipped, matches: yield* best.sorted() };

@@ -2,6 +2,7 @@
 
 import { latin1Of } from "../../base/bytes/bytes.ts";
 import { ReplyWriter } from "../../resp/reply-writer.ts";
+import type { CodedTexts } from "../caches/columns.ts";
 import type { ValueColumns } from "../caches/index-caches.ts";
 import type { IndexView } from "./index-view.ts";
 
@@ -75,22 +76,24 @@ export class ValueBatch {
   count = 0;
   /** NaN where the value is a text. */
   readonly numbers: Float64Array[] = [];
-  readonly #texts: string[][] = [];
+  readonly coded: CodedTexts[] = [];
 
   valueAt(column: number, row: number): CachedValue {
     const number = this.numbers[column]![row]!;
-    return Number.isNaN(number) ? this.#texts[column]![row]! : number;
+    const { codes, texts } = this.coded[column]!;
+    return Number.isNaN(number) ? texts[codes[row]!]! : number;
   }
 
   fill(columns: readonly ValueColumns[], documents: Int32Array, count: number): void {
     this.count = count;
     for (const [column, known] of columns.entries()) {
       this.numbers[column] ??= new Float64Array(BATCH_ROWS);
-      this.#texts[column] ??= Array(BATCH_ROWS).fill("");
+      this.coded[column] ??= { codes: new Int32Array(BATCH_ROWS), texts: [] };
+      this.coded[column].texts = [];
       let at = 0;
       for (let from = -1; from < at; ) {
         from = known.numbers.copy(documents, at, this.count, this.numbers[column]);
-        at = known.texts.copy(documents, from, this.count, this.#texts[column]);
+        at = known.texts.copy(documents, from, this.count, this.coded[column]);
         this.numbers[column].fill(Number.NaN, from, at);
       }
       this.count = at;

@@ -7,6 +7,8 @@
  * the distance between words.
  */
 const K1 = 1.2;
+/** Redis has it as a float of 32 bits. */
+const BM25_K1 = Math.fround(K1);
 const B = 0.5;
 const TANH_FACTOR = 4;
 
@@ -17,6 +19,10 @@ export interface ScoreFormula {
   /** Whether the size of a document is the frequency of its most frequent word, instead of its length. */
   readonly usesPeak?: true;
   readonly ignoresDocumentScore?: true;
+  /** Whether the query `*` counts as a word that each document has once, with the rarity 1. */
+  readonly countsStar?: true;
+  /** Whether tags, numbers and places never count. */
+  readonly ignoresFilters?: true;
   /** Changes each score at the end. */
   scale?(score: number, highest: number): number;
 }
@@ -34,15 +40,17 @@ const BM25STD: ScoreFormula = {
 export const SCORERS: Readonly<Record<string, ScoreFormula>> = {
   BM25: {
     rarity: coarseRarity,
-    gain: (frequency, _, average) => frequency / (frequency + K1 * (1 - B + B * average)),
+    gain: (frequency, _, average) => frequency / (frequency + BM25_K1 * (1 - B + B * average)),
   },
   BM25STD,
   "BM25STD.NORM": { ...BM25STD, scale: share },
   "BM25STD.TANH": { ...BM25STD, scale: (score) => Math.tanh(score / TANH_FACTOR) },
   DISMAX: { rarity: () => 1, gain: (frequency) => frequency, ignoresDocumentScore: true },
   DOCSCORE: { rarity: () => 1, gain: undefined },
-  TFIDF: { rarity: coarseRarity, gain: share, usesPeak: true },
-  "TFIDF.DOCNORM": { rarity: coarseRarity, gain: share },
+  TFIDF: { rarity: coarseRarity, gain: share, usesPeak: true, countsStar: true },
+  "TFIDF.DOCNORM": { rarity: coarseRarity, gain: share, countsStar: true },
 };
 
 export const DEFAULT_SCORER = BM25STD;
+/** A node of 0.7.0 computes this one for every SCORER. */
+export const FORMER_SCORER: ScoreFormula = { ...BM25STD, ignoresFilters: true };

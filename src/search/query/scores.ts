@@ -10,8 +10,8 @@ import { type DocumentSet, SetBuilder } from "../caches/document-set.ts";
 import type { Postings } from "../caches/term-cache.ts";
 import { type IndexField, scoreFieldOf, WEIGHT_MAX } from "../index/catalog.ts";
 import { fieldOfTerm, isExact, isOfText, type TermRange } from "../index/terms.ts";
-import type { QueryCondition } from "./conditions.ts";
-import { BATCH, type IndexView } from "./index-view.ts";
+import { EVERYTHING, type QueryCondition } from "./conditions.ts";
+import { BATCH, type IndexView, STEP_WORDS } from "./index-view.ts";
 import type { ScoreFormula } from "./scorers.ts";
 
 /** A peak that is not cached takes the whole term list of its document. */
@@ -26,20 +26,31 @@ interface ScoredWord {
   readonly isBoosted: boolean;
 }
 
-function wordsIn(condition: QueryCondition, weight: number, isBoosted: boolean): ScoredWord[] {
-  if ("parts" in condition)
-    return condition.parts.flatMap((part) => wordsIn(part, weight, isBoosted));
-  if (condition.type === "optional") return wordsIn(condition.part, weight, true);
-  if (condition.type === "weighted")
-    return wordsIn(condition.part, Math.min(WEIGHT_MAX, weight * condition.weight), true);
-  if (condition.type !== "terms" || condition.ranges.length === 0) return [];
-  const { ranges } = condition;
-  return [{ ranges, weight, isText: isOfText(ranges[0]!.first), isBoosted }];
+const STAR: ScoredWord = { ranges: [], weight: 1, isText: true, isBoosted: false };
+
+function addWords(
+  words: ScoredWord[],
+  condition: QueryCondition,
+  weight: number,
+  isBoosted: boolean,
+): void {
+  if (condition.type === "terms") {
+    const { ranges } = condition;
+    if (ranges.length > 0)
+      words.push({ ranges, weight, isText: isOfText(ranges[0]!.first), isBoosted });
+  } else if ("parts" in condition)
+    for (const part of condition.parts) addWords(words, part, weight, isBoosted);
+  else if (condition.type === "optional") addWords(words, condition.part, weight, true);
+  else if (condition.type === "weighted")
+    addWords(words, condition.part, Math.min(WEIGHT_MAX, weight * condition.weight), true);
 }
 
-export function scoredWords(condition: QueryCondition): ScoredWord[] {
-  const words = wordsIn(condition, 1, false);
-  const countsAll = words.some(({ isText, isBoosted }) => isBoosted && !isText);
+export function scoredWords(condition: QueryCondition, formula: ScoreFormula): ScoredWord[] {
+  if (condition === EVERYTHING) return formula.countsStar ? [STAR] : [];
+  const words: ScoredWord[] = [];
+  addWords(words, condition, 1, false);
+  const countsAll =
+    !formula.ignoresFilters && words.some(({ isText, isBoosted }) => isBoosted && !isText);
   return countsAll ? words : words.filter(({ isText }) => isText);
 }
 
@@ -51,7 +62,7 @@ export function* scoresOf(
   matches: DocumentSet,
 ): Steps<Float64Array | undefined> {
   const { definition } = view.index;
-  const words = formula.gain === undefined ? [] : scoredWords(condition);
+  const words = formula.gain === undefined ? [] : scoredWords(condition, formula);
   const field = scoreFieldOf(definition);
   if (words.length === 0 && field === undefined) return undefined;
   view.memory.use(matches.count * BYTES_PER_DOCUMENT);
@@ -89,18 +100,24 @@ class Scorer {
   /** REQUIRES: the index is open. */
   constructor(view: IndexView, matches: DocumentSet, formula: ScoreFormula) {
     const { count, lengthSum } = view.index.root;
-    this.scores = new Float64Array(matches.count);
+    const buffer = view.borrow(matches.count * BYTES_PER_DOCUMENT);
+    this.scores = new Float64Array(buffer, 0, matches.count);
     this.#view = view;
     this.#formula = formula;
     this.#matches = matches;
-    this.#frequencies = new Float32Array(matches.count);
+    this.#frequencies = new Float32Array(buffer, this.scores.byteLength, matches.count);
     this.#count = count;
     this.#averageLength = count > 0 && lengthSum > 0 ? lengthSum / count : 1;
   }
 
   *add(word: ScoredWord): Steps {
-    const holders = Math.min(this.#count, yield* this.#countWord(word));
-    const weight = word.weight * this.#formula.rarity(this.#count, holders);
+    let { weight } = word;
+    if (word === STAR) this.#frequencies.fill(1);
+    else
+      weight *= this.#formula.rarity(
+        this.#count,
+        Math.min(this.#count, yield* this.#countWord(word)),
+      );
     for (let place = 0; place < this.#matches.count; )
       yield () => {
         place += this.#scoreSome(place, word.isText, weight);
@@ -155,8 +172,12 @@ class Scorer {
       if (isText && isExact(range)) {
         const postings = (yield* view.postingsOf(range.first))!;
         holders.addAll(postings.documents);
-        for (let place = 0; place < Math.min(matches.count, postings.documents.count); yield)
-          place += this.#countSome(postings, place, weight);
+        if (matches.isBitmap && postings.documents.isBitmap)
+          for (let at = 0; 32 * at < matches.end; at += STEP_WORDS, yield)
+            this.#countCommon(postings, at, weight);
+        else
+          for (let place = 0; place < Math.min(matches.count, postings.documents.count); yield)
+            place += this.#countSome(postings, place, weight);
       } else
         yield* view.scan(range, ({ documents, frequencies }) => {
           documents.forEach((document, at) => {
@@ -167,6 +188,14 @@ class Scorer {
         });
     }
     return holders.build().count;
+  }
+
+  #countCommon({ documents, frequencies }: Postings, from: number, weight: number): void {
+    const sums = this.#frequencies;
+    this.#matches.visitCommon(documents, from, from + STEP_WORDS, (place, otherPlace, count) => {
+      for (let at = 0; at < count; at++)
+        sums[place + at]! += weight * frequencies[otherPlace + at]!;
+    });
   }
 
   /** Takes some members of the smaller set from `place` on, and looks them up in the other one. Returns their number. */

@@ -72,6 +72,7 @@ interface PageWindow {
 
 export function bytesOfRow({ key, fields, encoded }: FoundRow): number {
   let bytes = 2 * OBJECT_BYTES + key.length + (encoded?.bulks.length ?? 0);
+  if (fields.length === 0) return bytes;
   for (const field of fields) {
     bytes += OBJECT_BYTES;
     for (const part of field) if (typeof part === "string") bytes += part.length;
@@ -239,20 +240,22 @@ class Selector implements RankerParts {
       { compare, bytesOf: ({ row }) => bytesOfRow(row) },
       this.view.memory,
     );
-    // A key that is deleted and written again may have two numbers.
-    const keys = new Set<string>();
+    // A key that is deleted and written again may have two numbers. Until a document changes, the rows come in order.
+    let keys: Set<string> | undefined;
     let isFinal = false;
     let at = offset - skipped;
     const readSome = (): void => {
       for (let share = 0; at < matches.length && !isFinal && share < 1; at++) {
         const match = matches[at]!;
         const read = this.#rankedRowOf(match, order);
-        if (read === undefined || keys.has(read.key)) this.#lostCount++;
+        if (this.view.hasChanges) keys ??= new Set(page.rows.map(({ key }) => key));
+        if (read === undefined || keys?.has(read.key)) this.#lostCount++;
+        else if (keys === undefined) page.append(read);
         else {
           keys.add(read.key);
           page.add(read);
         }
-        isFinal = page.last !== undefined && compare(page.last, match) <= 0;
+        isFinal = page.last !== undefined && (keys === undefined || compare(page.last, match) <= 0);
         share += this.#shareOf(match.document, read?.row);
       }
     };

@@ -8,6 +8,9 @@ const STOP_WORDS = new Set(
   these they this to was will with`.split(/\s+/),
 );
 const BEYOND_ASCII = /[\x80-\xff]/;
+const TAB = 0x09;
+const CARRIAGE_RETURN = 0x0d;
+const SPACE = 0x20;
 const BACKSLASH = 0x5c;
 const IS_LETTER = Array.from({ length: 256 }, (_, byte) =>
   /[\w\x80-\xff]/.test(String.fromCharCode(byte)),
@@ -40,7 +43,8 @@ export function folded(text: string): string {
 }
 
 export function isBlank(character: string | undefined): boolean {
-  return character !== undefined && " \t\n\v\f\r".includes(character);
+  const byte = character === undefined ? 0 : character.charCodeAt(0);
+  return byte === SPACE || (byte >= TAB && byte <= CARRIAGE_RETURN);
 }
 
 /** String.trim() would also take the byte 0xa0, with which "à" ends. */

@@ -54,6 +54,8 @@ describe.each(["HASH", "JSON"])("An index on %s", (index) => {
 
   test.each([
     "GROUPBY 2 @kind @n",
+    "GROUPBY 2 @n @kind REDUCE COUNT 0",
+    "GROUPBY 0 REDUCE AVG 1 @n REDUCE SUM 1 @kind REDUCE COUNT 0",
     "GROUPBY 1 @__key",
     "GROUPBY 0 REDUCE MAX 1 @n REDUCE TOLIST 1 @kind DIALECT 3",
     "ADDSCORES GROUPBY 1 @__score",

@@ -80,6 +80,9 @@ test.each([
     "6 [Dog], [cat] 7|",
   ],
   ["e @k:{cat} SUMMARIZE FRAGS 1 LEN 3 HIGHLIGHT", "(1 cats 2"],
+  ["d haus SUMMARIZE", "Alte HÄUSER ... "],
+  ["d alte SUMMARIZE", "Alte HÄUSER... "],
+  ["d walking SUMMARIZE", "Alte HÄUSER walking... "],
   ["e cat RETURN 1 k HIGHLIGHT", "cat"],
   ["j red RETURN 1 t HIGHLIGHT", "<b>red</b>"],
   ["d haus HIGHLIGHT", "Alte <b>HÄUSER</b> walking"],
@@ -161,7 +164,7 @@ test("each SCORER has its formula", async () => {
   const expected = {
     TFIDF: 4 / 3,
     "TFIDF.DOCNORM": 4 / 5,
-    BM25: 4 / 4.4,
+    BM25: 4 / (2 + 2 * Math.fround(1.2)),
     DISMAX: 2,
     "BM25STD.TANH": Math.tanh(standard / 4),
   };
@@ -169,6 +172,20 @@ test("each SCORER has its formula", async () => {
     const reply = (await ask(`FT.SEARCH r x WITHSCORES SCORER ${name}`)) as string[];
     expect(Number(reply[2]), name).toBeCloseTo(score, 9);
   }
+});
+
+test("search-default-scorer stands for a missing SCORER, and TFIDF counts * as a word", async () => {
+  await prepare(
+    "FT.CREATE star PREFIX 1 * SCHEMA t TEXT WEIGHT 5",
+    "HSET *1 t 'x x'",
+    "HSET *2 t 'y z'",
+  );
+  const scores = async (option = "") =>
+    `${await ask(`FT.SEARCH star * WITHSCORES NOCONTENT ${option}`)}`;
+  await prepare("CONFIG SET search-default-scorer TFIDF");
+  const replies = [await scores(), await scores("SCORER BM25STD")];
+  await prepare("CONFIG SET search-default-scorer BM25STD");
+  expect(replies).toEqual(["2,*2,0.2,*1,0.1", "2,*1,1,*2,1"]);
 });
 
 test("LangChain.js adds documents, and finds them by vector and filter", async () => {

@@ -174,6 +174,10 @@ export class CacheModel {
     store.caches.derived.clear();
     expect(await ask("0 100000")).toEqual(all);
     expect(page).toEqual(all.slice(20, 30));
+    const beside = await searchRows(store, "walk|wall|r7 NOCONTENT LIMIT 20 10".split(" "), () =>
+      searchInUnit(store, ["r7"]),
+    );
+    expect(beside.rows).toEqual(page);
     store.keepsExpired = false;
   }
 

@@ -44,6 +44,8 @@ test("random pages equal a scan without memory for caches", async () => {
   for (let round = 0; round < 10; round++) await model.round();
   expect(derived.usedBytes).toBe(0);
   derived.restore(Infinity);
+  // The sweep must not release a dead document during the check.
+  store.keepsExpired = true;
   expect(await checkIndexes(store)).toEqual([]);
 });
 
@@ -82,6 +84,22 @@ test("a word seeks only in the zones that may have it, and is found after a late
 
 test("a sort by a tag passes over the chunks that cannot have the first row", async () => {
   expect((await workOf("*", "SORTBY tags LIMIT 0 1")).batches).toBeLessThan(4);
+});
+
+test("a rare word needs no seek in a full zone, and follows later writes there", async () => {
+  const keys = (await searchRows(store, "* LIMIT 1 70".split(" "))).rows.map(({ key }) => key);
+  // The word `split` gets a full run and a short one.
+  await store.runUnit(() => {
+    for (const [at, key] of keys.entries())
+      putHash(store, key, { text: at < 2 ? "split seldom" : "split" });
+  });
+  store.caches.derived.clear();
+  const { seeks } = await workOf("absent", "VERBATIM");
+  expect(await workOf("seldom", "VERBATIM")).toMatchObject({ seeks });
+  expect(await search(store, ["seldom"])).toEqual([2, keys.slice(0, 2).sort()]);
+  expect(await search(store, ["split"])).toEqual([70, keys.toSorted()]);
+  await store.runUnit(() => putHash(store, keys[0]!, { text: "split" }));
+  expect(await search(store, ["seldom"])).toEqual([1, [keys[1]!]]);
 });
 
 test("a page among thousands of equal values goes by key", async () => {

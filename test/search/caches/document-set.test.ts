@@ -32,3 +32,24 @@ test("DocumentSet equals a Set in each of its forms, and no operation changes it
     }
   }
 });
+
+test("DocumentSet.visitCommon gives both places of each common member", () => {
+  const random = new SimRandom(1);
+  const bitmapOf = (length: number) =>
+    new DocumentSet(
+      32 * length,
+      undefined,
+      Int32Array.from({ length }, () => random.pick([0, -1, -6, -6, 77])),
+    );
+  for (let round = 0; round < 100; round++) {
+    const [one, other] = [bitmapOf(random.below(10)), bitmapOf(random.below(10))];
+    const places: number[][] = [];
+    for (const from of [0, 5])
+      one.visitCommon(other, from, from + 5, (place, otherPlace, count) => {
+        for (let at = 0; at < count; at++) places.push([place + at, otherPlace + at]);
+      });
+    expect(places).toEqual(
+      [...one.and(other)].map((each) => [one.placeOf(each), other.placeOf(each)]),
+    );
+  }
+});
