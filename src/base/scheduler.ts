@@ -8,6 +8,8 @@
  * A round takes its work from the group that has had the least time for its share. If the rest of the turn was long, the round is
  * longer, too: each group keeps its share against the sessions that never wait.
  *
+ * Among the short sessions, one with little input passes those with much, as in weighted fair queueing.
+ *
  * A session with few commands reads no clock. While no work waits, only a sample of the runs is timed. Whenever those add up
  * to a quota, the rest of that turn is watched.
  *
@@ -43,6 +45,9 @@ const WAKES_MAX = 64;
 const SAMPLE_RUNS = 7;
 const BRIEF_SCORE_MIN = 3;
 const BRIEF_SCORE_MAX = 8;
+const BRIEF_BYTES_MAX = 4096;
+/** The cost of a run besides its input. */
+const RUN_BYTES = 64;
 const NEVER = -1;
 
 export interface SchedulerClock {
@@ -60,19 +65,41 @@ interface Waiter {
   readonly round: number;
   /** Undefined if `resume` resolves a promise. The work then runs in microtasks, before the next immediate. */
   readonly session: ScheduledSession | undefined;
+  readonly bytes: number;
+  /** The queue's virtualBytes at which it is due. */
+  readonly dueBytes: number;
   resume(): void;
 }
 
 interface Queue {
   readonly share: number;
+  /** By dueBytes. */
   readonly waiters: Waiter[];
+  /** The input that each waiter would have had served, if all ran at the same time. */
+  virtualBytes: number;
   /** The time that the group has had, divided by its share. */
   virtualMs: number;
 }
 
+/** Returns the index of the first waiter that is due later. */
+const placeOf = (waiters: readonly Waiter[], dueBytes: number): number => {
+  let low = 0;
+  for (let high = waiters.length; low < high; ) {
+    const middle = (low + high) >>> 1;
+    if (waiters[middle]!.dueBytes <= dueBytes) low = middle + 1;
+    else high = middle;
+  }
+  return low;
+};
+
 export class Scheduler {
   readonly #clock: SchedulerClock;
-  readonly #queues: Queue[] = SHARES.map((share) => ({ share, waiters: [], virtualMs: 0 }));
+  readonly #queues: Queue[] = SHARES.map((share) => ({
+    share,
+    waiters: [],
+    virtualBytes: 0,
+    virtualMs: 0,
+  }));
   #waitingCount = 0;
   /** The virtual time of the group that ran last. A group that had no work begins there, so it saves up no time. */
   #virtualMs = 0;
@@ -118,13 +145,16 @@ export class Scheduler {
 
   /** Resolves in a later turn, after the earlier waiters of the group. */
   nextTurn(group: WorkGroup): Promise<void> {
-    return new Promise((resolve) => this.#enqueue(group, undefined, resolve));
+    return new Promise((resolve) => this.#enqueue(group, undefined, resolve, BRIEF_BYTES_MAX));
   }
 
-  /** Calls `resume` in a later turn. */
-  queueSession(session: ScheduledSession, resume: () => void): void {
+  /** Calls `resume` in a later turn. `bytes`: the input that the session has. */
+  queueSession(session: ScheduledSession, resume: () => void, bytes = 0): void {
+    // The steps of a crowd are brief, too.
+    if (bytes > BRIEF_BYTES_MAX) session.briefScore = 0;
     const isBrief = session.briefScore >= BRIEF_SCORE_MIN;
-    this.#enqueue(isBrief ? WorkGroup.SHORT : WorkGroup.LONG, session, resume);
+    if (isBrief) this.#enqueue(WorkGroup.SHORT, session, resume, RUN_BYTES + bytes);
+    else this.#enqueue(WorkGroup.LONG, session, resume, BRIEF_BYTES_MAX);
   }
 
   /** True if a session has to queue before it runs a command. */
@@ -193,10 +223,17 @@ export class Scheduler {
     lookAtPassing();
   }
 
-  #enqueue(group: WorkGroup, session: ScheduledSession | undefined, resume: () => void): void {
+  #enqueue(
+    group: WorkGroup,
+    session: ScheduledSession | undefined,
+    resume: () => void,
+    bytes: number,
+  ): void {
     const queue = this.#queues[group]!;
     if (queue.waiters.length === 0) queue.virtualMs = Math.max(queue.virtualMs, this.#virtualMs);
-    queue.waiters.push({ round: this.#round, session, resume });
+    const dueBytes = queue.virtualBytes + bytes;
+    const at = placeOf(queue.waiters, dueBytes);
+    queue.waiters.splice(at, 0, { round: this.#round, session, bytes, dueBytes, resume });
     this.#waitingCount++;
     if (this.#ticksLeft === 0) this.#requestWakes();
   }
@@ -234,7 +271,8 @@ export class Scheduler {
     while (this.#roundLeftMs > 0) {
       const queue = this.#nextQueue();
       if (queue === undefined) return;
-      const { session, resume } = queue.waiters.shift()!;
+      const { session, resume, bytes } = queue.waiters.shift()!;
+      queue.virtualBytes += bytes / (1 + queue.waiters.length);
       this.#waitingCount--;
       this.#virtualMs = queue.virtualMs;
       this.#running = queue;

@@ -185,3 +185,24 @@ test("steps that are too short for the clock starve no other group", async () =>
   await loop.run(3);
   expect(upkeep.spentMs).toBeGreaterThan(0);
 });
+
+test("a session with one command passes a crowd with pipelines, which is still served in order", async () => {
+  const loop = new Loop();
+  const served = [];
+  const queue = (name, bytes) => {
+    const run = () => {
+      served.push(name);
+      loop.nowMs += STEP_MS;
+      if (name === "single") loop.immediates.push(() => queue(name, bytes));
+    };
+    loop.scheduler.queueSession({ briefScore: 8 }, run, bytes);
+  };
+  const crowd = Array.from({ length: 100 }, (_, index) => index);
+  for (const name of crowd) queue(name, 2000);
+  await loop.run(1);
+  const before = served.length;
+  for (let count = 0; count < 10; count++) queue("single", 30);
+  await loop.run(600);
+  expect(served.indexOf("single")).toBe(before);
+  expect(served.filter((name) => name !== "single")).toEqual(crowd);
+});

@@ -20,7 +20,6 @@ export const BATCH_REQUESTS = 64;
 
 /** Within a batch, a session asks the scheduler after every sixteenth command. Reading the clock costs a tenth of a short one. */
 const LOOK_MASK = 15;
-const BRIEF_BYTES_MAX = 4096;
 /** Request i of the batch is chunk[bounds[i], bounds[i + 1]). */
 const bounds = new Int32Array(BATCH_REQUESTS + 1);
 
@@ -229,10 +228,9 @@ export class SessionRunner {
 
   #queue(): void {
     const { work, spool, parser } = this.#session;
-    // The steps of a crowd are brief, too.
-    if (work.heldBytes + spool.length + parser.unreadBytes > BRIEF_BYTES_MAX) this.briefScore = 0;
+    const bytes = work.heldBytes + spool.length + parser.unreadBytes;
     this.#session.state = "turn";
-    this.#host.scheduler.queueSession(this, () => this.#wake());
+    this.#host.scheduler.queueSession(this, () => this.#wake(), bytes);
   }
 
   #wake(): void {
