@@ -51,9 +51,10 @@ class Search {
     const { length } = this.#wanted;
     const position = rank > 0 ? step : list.count - 1 - step;
     list.show(position);
-    if (list.to - list.from !== length) return false;
-    if (!equalBytes(list.bytes, list.from, this.#wanted, 0, length)) return false;
-    if (++this.#matches < Math.abs(rank)) return false;
+    const isEqual =
+      list.to - list.from === length && equalBytes(list.bytes, list.from, this.#wanted, 0, length);
+    list.dropShown();
+    if (!isEqual || ++this.#matches < Math.abs(rank)) return false;
     if (this.positions.push(position) === countMax) this.to = 0;
     return true;
   }

@@ -1,5 +1,6 @@
 /** Lists, without the blocking commands (https://redis.io/docs/latest/commands/?group=list). */
 
+import { freeBuffer } from "../../base/memory/slab-pool.ts";
 import { INT64_MIN } from "../../base/text/integer.ts";
 import {
   bigintArgument,
@@ -46,6 +47,7 @@ const listForRead = (context: CommandContext): List | undefined => {
 const writeElement = (reply: ReplyWriter, list: List, index: number): void => {
   list.show(index);
   reply.bulk(list.bytes, list.from, list.to);
+  list.dropShown();
 };
 
 export const replyElement = ({ reply }: CommandContext, list: List, index: number): void =>
@@ -321,12 +323,13 @@ export const moveElement = (context: CommandContext, from: End, to: End): boolea
   const target = isSame ? source : store.collections.list();
   const position = from === "left" ? 0 : source.count - 1;
   source.show(position);
-  const element = Buffer.from(source.bytes.subarray(source.from, source.to));
+  const element = source.takeShown();
   source.remove(position, 1);
   target.add(to === "left" ? 0 : target.count, element, 0, element.length);
   if (!isSame) source.save();
   target.save();
   reply.bulkBytes(element);
+  freeBuffer(element);
   return true;
 };
 

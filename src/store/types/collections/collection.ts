@@ -9,6 +9,7 @@
  *
  * Hot: open and save allocate nothing, unless the collection changes its form.
  */
+import { freeBuffer } from "../../../base/memory/slab-pool.ts";
 import { ANY_SIZE_FORMAT } from "../../../base/record/formats.ts";
 import { orderHash } from "../../../base/record/order-hash.ts";
 import { RecordType } from "../../../base/record/record.ts";
@@ -293,6 +294,7 @@ export abstract class Collection {
   /** A small collection. It lies in `#scratch` once it is changed or kept. */
   protected readonly page = new Page();
   #scratch = NO_BYTES;
+  #shownCopy: Buffer | undefined = undefined;
   readonly #place: PagePlace = { page: this.page, index: 0 };
   /** The root of a large collection; undefined: it is small. */
   protected root: Root | undefined = undefined;
@@ -385,12 +387,27 @@ export abstract class Collection {
     this.bytes = page.bytes;
     this.from = page.from;
     this.to = end;
+    this.#shownCopy = undefined;
     if (page.isReference) {
-      this.bytes = this.strings.read(page.bytes, at);
+      this.bytes = this.#shownCopy = this.strings.read(page.bytes, at);
       this.from = 0;
       this.to = this.bytes.length;
     }
     return end;
+  }
+
+  /** Returns the string of the last showString() in memory that belongs to the caller. It is not shown afterwards. */
+  takeShown(): Buffer {
+    const { bytes, from, to } = this;
+    const copy = this.#shownCopy;
+    this.bytes = NO_BYTES;
+    this.#shownCopy = undefined;
+    return bytes === copy ? copy : Buffer.from(bytes.subarray(from, to));
+  }
+
+  /** Frees that string if it is a long one. Otherwise it would survive young collections (`bench memory --only queue`). */
+  dropShown(): void {
+    if (this.bytes === this.#shownCopy) freeBuffer(this.takeShown());
   }
 
   /** Shows the selected key until the next lookup or write. Throws WRONG_TYPE. Borrows the key. */
