@@ -160,3 +160,13 @@ const writePrefix = (target: Buffer, start: number, marker: number, value: numbe
   target[end + 1] = LF;
   return end + 2;
 };
+
+/** Yields the request as RESP. Its arguments are borrowed, so no step copies a long request. */
+export function* requestPieces(request: Request): Generator<Uint8Array> {
+  yield Buffer.from(`*${request.count}\r\n`);
+  for (let index = 0; index < request.count; index++) {
+    yield Buffer.from(`$${request.byteLength(index)}\r\n`);
+    yield* request.pieces(index);
+    yield CRLF;
+  }
+}

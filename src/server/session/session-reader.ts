@@ -10,7 +10,6 @@
  */
 
 import { INVARIANTS } from "../../base/assert.ts";
-import type { ByteSpool } from "../../base/disk/spool.ts";
 import { LOOSE_BYTES_MAX } from "../../base/memory/memory-account.ts";
 import { freeBuffer, OLD_FREED_BYTES_MIN } from "../../base/memory/slab-pool.ts";
 import { WorkGroup } from "../../base/scheduler.ts";
@@ -26,7 +25,6 @@ const POISON = 0xa5;
 
 export class SessionReader {
   readonly #session: ReadSession;
-  readonly #spool: ByteSpool;
   /** stuck: it should be read ahead, but the spool has no room. */
   flow: "open" | "ahead" | "stuck" | "paused" = "open";
   /** Sockets whose bytes go to the disk take turns, since there may be thousands. */
@@ -34,7 +32,6 @@ export class SessionReader {
 
   constructor(session: ReadSession) {
     this.#session = session;
-    this.#spool = session.spool;
   }
 
   /** Whether the end of the connection may have arrived without being reported. */
@@ -44,26 +41,26 @@ export class SessionReader {
 
   /** Whether bytes have arrived whose commands have not begun. */
   get hasInput(): boolean {
-    return this.#spool.length > 0 || this.#session.parser.hasUnread;
+    return this.#session.spool.length > 0 || this.#session.parser.hasUnread;
   }
 
   /** Whether the spool has as much as one client may have. */
   get isFull(): boolean {
-    const { parser, host } = this.#session;
-    return this.#spool.length >= (parser.isTrusted ? host.limits.requestBytesMax : LOOSE_BYTES_MAX);
+    const { parser, spool, host } = this.#session;
+    return spool.length >= (parser.isTrusted ? host.limits.requestBytesMax : LOOSE_BYTES_MAX);
   }
 
   get #hasRoom(): boolean {
-    const { account, spiller } = this.#session.host;
-    return !this.isFull && (!account.isScarce || spiller.hasRoom(this.#spool.residentBytes));
+    const { spool, host } = this.#session;
+    return !this.isFull && (!host.account.isScarce || host.spiller.hasRoom(spool.residentBytes));
   }
 
   /** Whether the spool has bytes for the parser. An upload waits until it is whole, or cannot grow here. */
   get isReady(): boolean {
-    const { host, state, uploadEnd } = this.#session;
-    if (state !== "upload") return this.#spool.length > 0;
+    const { host, spool, state, uploadEnd } = this.#session;
+    if (state !== "upload") return spool.length > 0;
     try {
-      return uploadEnd!.isWithin(this.#spool, host.limits.requestBytesMax) || !this.#hasRoom;
+      return uploadEnd!.isWithin(spool, host.limits.requestBytesMax) || !this.#hasRoom;
     } catch (error) {
       this.#session.fail(error);
       return false;
@@ -73,18 +70,18 @@ export class SessionReader {
   /** See Session.onData(). Hot. */
   onData(chunk: Buffer): boolean {
     const session = this.#session;
-    const { parser, memory, host } = session;
+    const { parser, spool, memory, host } = session;
     host.server.statistics.reads++;
     host.server.statistics.netInputBytes += chunk.length;
     session.receivedEnd += chunk.length;
-    const isNext = session.state === "input" && this.#spool.length === 0 && !memory.isSpilling;
+    const isNext = session.state === "input" && spool.length === 0 && !memory.isSpilling;
     if (!isNext || chunk.length > memory.readBytesMax) {
-      this.#spool.push(chunk);
+      spool.push(chunk);
       if (this.flow === "ahead" && (session.state === "upload" || host.account.isScarce))
         this.#rest();
       if (isNext) session.run();
       else session.settle();
-      return this.#spool.residentBytes > 0 || parser.holds(chunk);
+      return spool.residentBytes > 0 || parser.holds(chunk);
     }
     if (parser.feed(chunk)) freeBuffer(chunk);
     session.run();
@@ -103,8 +100,8 @@ export class SessionReader {
 
   /** Gives the parser the next bytes of the spool, as many as there is memory for. */
   feedParser(): void {
-    const { parser, memory } = this.#session;
-    const chunk = this.#spool.shift(memory.readBytesMax);
+    const { parser, spool, memory } = this.#session;
+    const chunk = spool.shift(memory.readBytesMax);
     if (parser.feed(chunk)) freeBuffer(chunk, OLD_FREED_BYTES_MIN);
   }
 
@@ -120,10 +117,10 @@ export class SessionReader {
 
   get #wantedFlow(): SessionReader["flow"] {
     const session = this.#session;
-    const { state, memory, parser, outbox } = session;
+    const { state, memory, parser, spool, outbox } = session;
     if (memory.isSpilling || state === "turn" || state === "memory") return "paused";
     if (state === "input") return "open";
-    const behindBytes = parser.unparsedBytes + this.#spool.length;
+    const behindBytes = parser.unparsedBytes + spool.length;
     if (session.isParked && behindBytes <= BEHIND_BYTES_MAX) return "open";
     if (this.#isResting) return "paused";
     if (state !== "upload" && !outbox.isBlocked && !session.isBlocked) return "paused";

@@ -5,7 +5,7 @@ import { WorkGroup } from "../../base/scheduler.ts";
 import type { SpilledCommands } from "../../execution/clients/transaction.ts";
 import { commandOf } from "../../execution/table/command-table.ts";
 import { Request } from "../../resp/request.ts";
-import { encodeRequest } from "../../resp/request-encoder.ts";
+import { requestPieces } from "../../resp/request-encoder.ts";
 import { ParseStatus, RequestParser } from "../../resp/request-parser.ts";
 import type { Session } from "./session.ts";
 
@@ -26,7 +26,7 @@ export class SpilledTransaction implements SpilledCommands {
   *spill(): Generator<void> {
     const { transaction, work, memory } = this.#session;
     const unreservedBytes = Math.max(0, transaction!.bytes - work.queuedBytes);
-    const parts: Buffer[] = [];
+    const parts: Uint8Array[] = [];
     let bytes = 0;
     const write = (): void => {
       this.spool.push(Buffer.concat(parts.splice(0)));
@@ -36,7 +36,7 @@ export class SpilledTransaction implements SpilledCommands {
     transaction!.spilled = this;
     this.count += transaction!.specs.length;
     for (const [, request] of transaction!.takeQueue().drain()) {
-      for (const part of encodeRequest(request))
+      for (const part of requestPieces(request))
         for (let at = 0; at < part.length; at += SPILL_BLOCK_BYTES) {
           parts.push(part.subarray(at, at + SPILL_BLOCK_BYTES));
           bytes += parts.at(-1)!.length;

@@ -89,6 +89,7 @@ export class Spiller {
     const isAll = this.#isDue(session);
     if (!(isAll || isGathered || (isFlooding && residentBytes > 0)) || !this.hasRoom())
       return false;
+    if (isAll && memory.takenBytes > 0 && memory.idleReviews < IDLE_REVIEWS_MAX) this.#hastyCount--;
     void this.#spill(session, isAll ? spillAll(session, this.file) : spillSpool(session));
     return true;
   }
@@ -100,7 +101,7 @@ export class Spiller {
     if (!(isAwaited || (isScarce && looseBytes > 0)) || !waitsOutside(session)) return false;
     if (idleReviews >= IDLE_REVIEWS_MAX) return true;
     // A command that is spilled at every short wait might never run.
-    if (isAwaited) return !wasSpilled && this.#hastyCount > 0 && this.#hastyCount-- > 0;
+    if (isAwaited) return !wasSpilled && this.#hastyCount > 0;
     return isFlooded && takenBytes === 0;
   }
 
