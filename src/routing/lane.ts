@@ -209,6 +209,7 @@ export class LaneUnit implements ForwardUnit {
     this.#writeBits = spec.mayWrite ? 1 : 0;
     this.hasScript = spec.isScript;
     this.lostOwners = lostOwners;
+    if (requests.chunk.length === 0) requests.expect(request.bytes.length);
     this.start = requests.take(encodedBytesMax(request));
     this.end = moveRequest(request, requests.chunk, this.start);
     this.bytes = requests.list;

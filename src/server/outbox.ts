@@ -218,6 +218,13 @@ export class Outbox {
 
   /** Marks the end of the reply to one command. */
   mark(effect: Effect): void {
+    // Replies that are never withdrawn share a mark.
+    if (
+      effect === "none" &&
+      this.#markCount > 0 &&
+      this.#markEffects[this.#markCount - 1] === effect
+    )
+      this.#markCount--;
     this.#markEnds[this.#markCount] = this.#consumed + this.reply.length;
     this.#markEffects[this.#markCount++] = effect;
   }

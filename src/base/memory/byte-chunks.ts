@@ -36,6 +36,11 @@ export class ByteChunks {
     return start;
   }
 
+  /** Makes the next chunk long enough for `bytes`, as far as it could be kept. Growing there would take three times the memory. */
+  expect(bytes: number): void {
+    this.#lastBytes = Math.max(this.#lastBytes, Math.min(bytes, this.#keptBytesMax / 2));
+  }
+
   /** Gives back chunk[end, …). REQUIRES: those bytes are of the last take(). */
   trim(end: number): void {
     this.#used = end;

@@ -43,6 +43,37 @@ export interface ListenersOptions {
   onData(session: Session, chunk: Buffer): boolean;
 }
 
+/** One object for each connection, where closures would be seven. */
+class SessionEvents implements SocketEvents {
+  readonly #session: Session;
+  readonly #pass: ListenersOptions["onData"];
+
+  constructor(session: Session, pass: ListenersOptions["onData"]) {
+    this.#session = session;
+    this.#pass = pass;
+  }
+
+  onData(chunk: Buffer): boolean {
+    return this.#pass(this.#session, chunk);
+  }
+
+  readBytesMax(): number {
+    return this.#session.memory.readBytesMax;
+  }
+
+  onDrain(): void {
+    this.#session.onDrain();
+  }
+
+  onEnd(): void {
+    this.#session.closer.onEnd();
+  }
+
+  onClose(): void {
+    this.#session.closer.onClose();
+  }
+}
+
 export class Listeners {
   readonly #options: ListenersOptions;
   readonly #listeners: SocketListener<Session | undefined>[] = [];
@@ -140,7 +171,7 @@ export class Listeners {
     const adopted = ring?.adopt(socket);
     const session = makeSession(adopted ?? socket);
     if (adopted === undefined) socket.data = session;
-    adopted?.start(this.#eventsOf(session));
+    adopted?.start(new SessionEvents(session, this.#options.onData));
     clients.add(session);
   }
 
@@ -153,7 +184,7 @@ export class Listeners {
     for (const name of field === "off" ? [] : socket.verifiedNames(field))
       if (users.logInByCertificate(session, name)) break;
     clients.add(session);
-    return this.#eventsOf(session);
+    return new SessionEvents(session, this.#options.onData);
   }
 
   /** Returns false if it has called `refuse`. */
@@ -165,16 +196,5 @@ export class Listeners {
     statistics.rejectedConnections++;
     refuse(refusal);
     return false;
-  }
-
-  #eventsOf(session: Session): SocketEvents {
-    const { onData } = this.#options;
-    return {
-      onData: (chunk) => onData(session, chunk),
-      readBytesMax: () => session.memory.readBytesMax,
-      onDrain: () => session.onDrain(),
-      onEnd: () => session.closer.onEnd(),
-      onClose: () => session.closer.onClose(),
-    };
   }
 }
