@@ -11,7 +11,7 @@ import { assert } from "../base/assert.ts";
 import { copyFewBytes } from "../base/bytes/bytes.ts";
 import { releasePages } from "../base/memory/memory-pages.ts";
 import { ObjectPool } from "../base/memory/object-pool.ts";
-import { freeBuffer, moveBytes } from "../base/memory/slab-pool.ts";
+import { freeBuffer, moveBytes, newSpareList } from "../base/memory/slab-pool.ts";
 
 /** The smallest buffer of the pool; each class is twice as large as the one before. */
 const POOLED_BYTES = 16 * 1024;
@@ -41,7 +41,7 @@ const PLUS = 0x2b;
 const MINUS = 0x2d;
 const UNSAFE_IN_ERRORS = /[\r\n\u0100-\uffff]/;
 
-const pool: Buffer[][] = Array.from({ length: POOLED_CLASSES }, () => []);
+const pool: Buffer[][] = Array.from({ length: POOLED_CLASSES }, () => newSpareList());
 
 /** The class of the smallest pooled buffer that holds so many bytes. REQUIRES: bytes <= POOLED_BYTES_MAX. */
 const classOf = (bytes: number): number =>

@@ -259,10 +259,12 @@ export class BatchHost implements SessionHost {
   }
 
   opened(session: Session): void {
+    this.account.sessionCount++;
     this.#options.onOpened(session);
   }
 
   closed(session: Session): void {
+    this.account.sessionCount--;
     this.#options.onClosed(session);
   }
 }

@@ -145,10 +145,14 @@ export class ArenaPool {
     return this.#wide.size > 0;
   }
 
+  releaseFree(): void {
+    for (const free of this.#free) free.release();
+  }
+
   /** Returns a wide arena of at least `bytes`. The free arenas give up their memory for it. */
   takeWide(bytes: number): Arena {
     assert(bytes > this.segmentBytes, "a wide arena that is no longer than a segment");
-    for (const free of this.#free) free.release();
+    this.releaseFree();
     const spare = this.#spareWide;
     this.#spareWide = undefined;
     const arena =

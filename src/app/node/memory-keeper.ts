@@ -9,9 +9,11 @@
  * The order of giving way: garbage, block cache and images, segments of the log, the filters of tables, and last compiled code. A wide
  * segment that finds no room beside its request is swapped to a file until the request is gone.
  */
+
 import type { Timer } from "../../base/clock.ts";
 import { AMPLE_BYTES, MemoryGuard } from "../../base/memory/memory-guard.ts";
 import { watchPassing } from "../../base/memory/passing-buffer.ts";
+import { freeSpares } from "../../base/memory/slab-pool.ts";
 import { RestingTimers } from "../../base/process/resting-timers.ts";
 import { unitBytesMaxOf } from "../../cluster/member/frame-shipper.ts";
 import { LOADED_BYTES_MIN } from "../../config/memory-limit.ts";
@@ -45,12 +47,16 @@ const CODE_KEPT_MS = 2000;
 /** Compiled code goes so near to maxmemory, in margins, and then stays for this time. Commands are slower for a second or two. */
 const COMPILED_MARGINS = 0.35;
 const COMPILED_KEPT_MS = 20_000;
+/** The same beside a long request or write, if only the bytes count that are surely still to come. */
+const COMPILED_KEPT_MS_MIN = 2000;
 /** Code of this age goes as soon as the log has given all. Much of it is of earlier loads, and compiling needs room itself. */
 const COMPILED_OLD_MS = 120_000;
 /** A change of the process within a tenth of a second that counts as a sign of work. */
 const WORK_BYTES = 256 * 1024;
 /** The file is written within one turn. A process with longer wide segments has room for them. */
 const SWAPPED_BYTES_MAX = 160 * MIB;
+/** A session grows by so much when it begins to wait. Thousands can do so between two looks. */
+const WAITING_SESSION_BYTES = 3 * 1024;
 /** After a change of maxmemory, each cache frees so much at a look. */
 const FOLLOW_BYTES = 8 * MIB;
 /** Tables give way after so many exhausted looks in a row, since the allocator returns garbage only after 100 ms. They keep a share. */
@@ -169,6 +175,7 @@ export class MemoryKeeper {
     watchPassing(undefined);
     this.#cacheSize.stop();
     this.#parts.account.makeRoom = () => undefined;
+    this.#parts.account.isPoolClosed = false;
     this.#parts.account.setHeadroom(Number.POSITIVE_INFINITY, false);
   }
 
@@ -178,6 +185,16 @@ export class MemoryKeeper {
 
   get #ownSegmentCount(): number {
     return segmentCountOf(this.#plan.segmentPoolBytes, this.#caches.segments.arenas.segmentBytes);
+  }
+
+  /** False for a process that is over its limit anyway, so that small flushes would gain nothing. */
+  get #isNextToLimit(): boolean {
+    return this.#roomBelow(COMPILED_MARGINS) < 0 && this.#roomBelow(0) > 0;
+  }
+
+  get #overdrawnBytes(): number {
+    const { heldBytes, poolBytes } = this.#parts.account;
+    return Math.max(0, heldBytes - poolBytes);
   }
 
   /** Returns the bytes that are free below the mark which is `margins` away from the limit. */
@@ -220,7 +237,8 @@ export class MemoryKeeper {
     const { segments, blocks, images } = this.#caches;
     if (segments.growingWide !== undefined) this.#swap(segments.growingWide);
     this.onBusy?.(false);
-    this.#guard.look(segments.writtenBytes + blocks.slabBytes + images.slabBytes);
+    const cachedBytes = segments.writtenBytes + blocks.slabBytes + images.slabBytes;
+    this.#guard.look(cachedBytes + this.#overdrawnBytes);
   }
 
   /** The file is made only if the disk then still has room for the log and the tables of the write. */
@@ -248,10 +266,11 @@ export class MemoryKeeper {
     this.#collect();
     this.#measure();
     // The bytes of an overdraft may not be resident yet. The margin has room for those of the pool.
-    const comingBytes = Math.max(0, account.heldBytes - account.poolBytes) + account.lackedBytes;
-    const lackingBytes = comingBytes - this.#roomBelow(1);
-    if (lackingBytes > 0) this.#giveWay(comingBytes);
-    else if (--this.#looksLeft <= 0) this.#grow(comingBytes);
+    const swappedBytes = segments.growingWide?.swap?.byteLength ?? 0;
+    const comingBytes = Math.max(this.#overdrawnBytes + account.lackedBytes, swappedBytes);
+    const keptFreeBytes = comingBytes + account.sessionCount * WAITING_SESSION_BYTES;
+    if (keptFreeBytes > this.#roomBelow(1)) this.#giveWay(keptFreeBytes);
+    else if (--this.#looksLeft <= 0) this.#grow(keptFreeBytes);
     segments.resize(segments.arenas.count);
     const { count, excessCount } = segments.arenas;
     const hasMore =
@@ -260,7 +279,10 @@ export class MemoryKeeper {
       (excessCount > 0 && segments.isFlushing) ||
       segments.isWideLeaving;
     const headroomBytes = this.#roomBelow(FULL_MARGINS);
-    const isTight = lackingBytes > 0 && count === SEGMENTS_MIN;
+    const isTight = this.#looksLeft > GROWTH_LOOKS && count === SEGMENTS_MIN;
+    const hasLongWork = comingBytes > account.portionBytes / 2 || segments.isWideLeaving;
+    account.isPoolClosed = isTight && hasLongWork && comingBytes > headroomBytes;
+    if (account.isPoolClosed || (isTight && this.#isNextToLimit)) segments.vacate();
     account.isExhausted = !hasMore && headroomBytes < 0;
     this.#limitTables(hasMore ? 0 : -headroomBytes);
     account.setHeadroom(hasMore ? headroomBytes : Number.POSITIVE_INFINITY, isTight);
@@ -279,9 +301,11 @@ export class MemoryKeeper {
   }
 
   #dropCompiled(comingBytes: number): void {
-    const { clock, processMemory } = this.#parts;
-    const isUrgent = this.#roomBelow(COMPILED_MARGINS) < comingBytes;
-    const keptMs = isUrgent ? COMPILED_KEPT_MS : COMPILED_OLD_MS;
+    const { account, clock, processMemory } = this.#parts;
+    const roomBytes = this.#roomBelow(COMPILED_MARGINS);
+    let keptMs = roomBytes < comingBytes ? COMPILED_KEPT_MS : COMPILED_OLD_MS;
+    if (account.isPoolClosed && roomBytes < comingBytes - account.heldBytes)
+      keptMs = COMPILED_KEPT_MS_MIN;
     if (clock.monotonicMs() - this.#compiledDroppedMs < keptMs) return;
     this.#compiledDroppedMs = clock.monotonicMs();
     this.onBusy?.(true);
@@ -312,6 +336,7 @@ export class MemoryKeeper {
     const fewer = Math.ceil(restBytes / segmentBytes) - Math.max(0, excessCount);
     if (fewer > 0) segments.resize(Math.max(SEGMENTS_MIN, count - fewer));
     const { clock, processMemory } = this.#parts;
+    if (restBytes > 0 && count === SEGMENTS_MIN) freeSpares();
     if (restBytes <= 0 || clock.monotonicMs() < this.#codeKeptUntilMs) return;
     this.#codeKeptUntilMs = clock.monotonicMs() + CODE_KEPT_MS;
     processMemory.releaseCode?.();

@@ -9,6 +9,10 @@ export interface ForcedCollections {
 }
 
 const BETWEEN_PAUSES_MS = 10;
+/** The allocator sweeps about 10 MiB a millisecond, and at most once in its interval. */
+const TRIM_MS = 4;
+const THOROUGH_TRIM_MS = 20;
+const TRIM_INTERVAL_MS = 105;
 
 const forced = { youngCount: 0, fullCount: 0, codeDropCount: 0, totalMs: 0 };
 export const forcedCollections: ForcedCollections = forced;
@@ -27,6 +31,20 @@ export function collectYoung(): void {
 export function collectAll(isPurging = false): void {
   forced.fullCount++;
   timed(isPurging ? () => Bun.gc(true) : gcAndSweep);
+  if (isPurging) trimHeap(true);
+}
+
+let trimmedMs = Number.NEGATIVE_INFINITY;
+
+/**
+ * The allocator returns the free parts of its pages only while their thread sleeps in the runtime. A busy server never does, and
+ * no collection has that effect. garbage-collector.test.ts fails if a new runtime ignores this sleep. Returns false if it is too early.
+ */
+export function trimHeap(isThorough: boolean): boolean {
+  if (performance.now() - trimmedMs < TRIM_INTERVAL_MS) return false;
+  timed(() => Bun.sleepSync(isThorough ? THOROUGH_TRIM_MS : TRIM_MS));
+  trimmedMs = performance.now();
+  return true;
 }
 
 /**

@@ -74,10 +74,13 @@ export class MemoryAccount {
   isFlooded = false;
   /** Whether little is free, and the log has given all that it can. Idle connections then keep no buffers. */
   isTight = false;
+  /** Whether one long request or write needs the room of the pool. Memory is scarce then, and only overdrafts are granted. */
+  isPoolClosed = false;
   /** Whether the process is near its limit although caches and log have given all that they can. */
   isExhausted = false;
   /** The number of waits that have got their memory, their time, the longest of them, and the number of those refused. */
   readonly waits = { count: 0, totalMs: 0, longestMs: 0, refusedCount: 0 };
+  sessionCount = 0;
   onWaited: ((ms: number) => void) | undefined = undefined;
   #limitBytes = 0;
   /** The bytes that may be overdrawn before caches have to make room. */
@@ -166,7 +169,7 @@ export class MemoryAccount {
   setHeadroom(bytes: number, isTight: boolean): void {
     this.#headroomBytes = Math.floor(bytes);
     this.isTight = isTight;
-    this.slabs.keep(this.poolBytes / 2);
+    this.slabs.keep(this.isPoolClosed ? 0 : this.poolBytes / 2);
     this.count(0);
     this.#serve();
   }
@@ -174,7 +177,7 @@ export class MemoryAccount {
   /** Counts loose bytes; a negative number gives them back. */
   count(bytes: number): void {
     this.#looseBytes += bytes;
-    this.isScarce = this.#looseBytes > this.poolBytes / 2;
+    this.isScarce = this.isPoolClosed || this.#looseBytes > this.poolBytes / 2;
     this.isFlooded = this.#looseBytes > this.poolBytes;
     if (this.isScarce) this.onShort?.();
   }
@@ -281,6 +284,7 @@ export class MemoryAccount {
   }
 
   get #room(): number {
+    if (this.isPoolClosed) return 0;
     let room = this.poolBytes - this.#heldBytes;
     for (const { heldBytes } of this.#overdrafts.keys()) room += heldBytes;
     return room;

@@ -24,6 +24,8 @@ const GARBAGE_SHARE = 0.4;
 /** With this much room, a full collection can wait for so many looks: the allocator returns young garbage only after 100 ms. */
 export const AMPLE_BYTES = 256 << 20;
 const PATIENT_LOOKS = 20;
+/** With less room, the heap is trimmed after a collection. Its holes add up to some tens of MiB, whatever the budget. */
+const SHORT_ROOM_BYTES = 56 << 20;
 
 export class MemoryGuard {
   readonly #memory: ProcessMemory;
@@ -34,10 +36,14 @@ export class MemoryGuard {
   /** The same for the last full collection. */
   #liveBytes = 0;
   #keptBytes = 0;
+  /** Whether a collection has run since the heap was trimmed. */
+  #hasHoles = false;
   /** The looks in a row at which a full collection was due. */
   #dueLooks = 0;
   /** Called before a full collection. */
   onFullDue: (() => void) | undefined = undefined;
+  /** Whether the last look has found little room. */
+  isShort = false;
   youngCollections = 0;
   fullCollections = 0;
 
@@ -61,7 +67,12 @@ export class MemoryGuard {
 
   /** Collects garbage if it is due. Called about every ten milliseconds while there is work. `keptBytes` are known to be no garbage. */
   look(keptBytes = 0): void {
+    if (this.#hasHoles && this.isShort) {
+      const isThorough = this.#lowBytes > this.budgetBytes * PURGED_SHARE;
+      this.#hasHoles = this.#memory.trimHeap?.(isThorough) === false;
+    }
     const resident = this.#usedBytes();
+    this.isShort = this.budgetBytes - resident < SHORT_ROOM_BYTES;
     this.#lowBytes = Math.min(this.#lowBytes, resident);
     this.#liveBytes = Math.min(this.#liveBytes + keptBytes - this.#keptBytes, resident);
     this.#keptBytes = keptBytes;
@@ -79,10 +90,12 @@ export class MemoryGuard {
       this.onFullDue?.();
       this.#memory.collect(resident > this.budgetBytes * PURGED_SHARE);
       this.fullCollections++;
+      this.#hasHoles = true;
       this.#liveBytes = this.#lowBytes = this.#usedBytes();
     } else if (this.#dueLooks === 1 || resident >= this.#lowBytes + youngBytesMax) {
       this.#memory.collectYoung();
       this.youngCollections++;
+      this.#hasHoles = true;
       this.#lowBytes = this.#usedBytes();
     }
   }

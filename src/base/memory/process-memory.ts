@@ -7,6 +7,7 @@ import {
   type ForcedCollections,
   forcedCollections,
   recordCollections,
+  trimHeap,
 } from "./garbage-collector.ts";
 import { releaseCode } from "./memory-pages.ts";
 import { SwappedMemory } from "./swapped-memory.ts";
@@ -42,6 +43,7 @@ export interface ProcessMemory {
   /** These are undefined in a simulation. */
   readonly forcedCollections?: ForcedCollections;
   readonly recordCollections?: typeof recordCollections;
+  readonly trimHeap?: typeof trimHeap;
   readonly releaseCode?: typeof releaseCode;
   readonly swap?: typeof SwappedMemory.begin;
 }
@@ -89,6 +91,7 @@ export class SystemProcessMemory implements ProcessMemory {
   readonly dropCompiled = dropCompiled;
   readonly forcedCollections = forcedCollections;
   readonly recordCollections = recordCollections;
+  readonly trimHeap = trimHeap;
   readonly releaseCode = releaseCode;
   readonly swap = SwappedMemory.begin;
   #last: MemoryReading | undefined = undefined;

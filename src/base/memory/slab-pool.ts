@@ -33,6 +33,21 @@ export function moveBytes(source: Buffer, start: number, end: number, target: Bu
   }
 }
 
+const spareLists: (Buffer | undefined)[][] = [];
+
+/** Returns a list for unused buffers, which freeSpares() may empty at any time. It lives as long as the process. */
+export function newSpareList<T extends Buffer | undefined = Buffer>(): T[] {
+  const list: T[] = [];
+  spareLists.push(list);
+  return list;
+}
+
+export function freeSpares(): void {
+  for (const list of spareLists)
+    for (const spare of list.splice(0))
+      if (spare !== undefined) freeBuffer(spare, OLD_FREED_BYTES_MIN);
+}
+
 export class SlabPool {
   readonly #free: Buffer[] = [];
   #keptMax = 0;

@@ -73,6 +73,10 @@ export class SwappedMemory {
     }
   }
 
+  get byteLength(): number {
+    return this.#pages.length;
+  }
+
   evict(): void {
     releasePages(this.#pages);
   }

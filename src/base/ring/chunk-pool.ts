@@ -8,12 +8,12 @@
  *
  * Hot: once a chunk.
  */
+import { newSpareList } from "../memory/slab-pool.ts";
 
 const SHORT_BYTES_MAX = 512;
-const CLASS_COUNT = SHORT_BYTES_MAX + 4 * 32;
 
 export class ChunkPool {
-  readonly #spares = new Array<Buffer | undefined>(CLASS_COUNT).fill(undefined);
+  readonly #spares = newSpareList<Buffer | undefined>();
   #taken: Buffer | undefined = undefined;
   #takenClass = 0;
 
@@ -33,6 +33,7 @@ export class ChunkPool {
   }
 
   #takeSpare(index: number, bytes: number): Buffer {
+    while (this.#spares.length <= index) this.#spares.push(undefined);
     this.#taken = this.#spares[index] ?? Buffer.allocUnsafeSlow(bytes);
     this.#takenClass = index;
     this.#spares[index] = undefined;

@@ -18,6 +18,8 @@ declare const self: Worker;
 const TABLE_MEMORY_SHARE = 0.1;
 /** A full collection takes longer than the flush of a small segment, so jobs that follow each other share one. */
 const COLLECTION_INTERVAL_MS = 1000;
+/** While the process has little room, they also run within a job. The other thread's guard takes this one's garbage for live data. */
+const SHORT_INTERVAL_MS = 200;
 
 const clock = new SystemClock();
 const core = new CoreYield(clock);
@@ -43,7 +45,12 @@ function collectSoon(): void {
     collection = clock.after(waitMs, collectSoon);
     return;
   }
+  collect();
+}
+
+function collect(): void {
   memory.collect();
+  if (guard?.isShort) memory.trimHeap(false);
   collectedAtMs = clock.monotonicMs();
 }
 
@@ -52,6 +59,7 @@ function pump(): void {
   if (runner.step()) {
     core.offer();
     guard?.look();
+    if (guard?.isShort && clock.monotonicMs() - collectedAtMs >= SHORT_INTERVAL_MS) collect();
     if (runner.restMs >= 1) resting = clock.after(runner.restMs, pump);
     else clock.immediate(pump);
     return;

@@ -10,6 +10,7 @@
 
 import type { Clock } from "../../base/clock.ts";
 import type { MemoryAccount } from "../../base/memory/memory-account.ts";
+import { newSpareList } from "../../base/memory/slab-pool.ts";
 import { OUT_OF_MEMORY } from "../../base/reply-errors.ts";
 import type { Records } from "../records/records.ts";
 import type { Collections } from "../types/collections/collections.ts";
@@ -94,7 +95,7 @@ export const BLOCK_BYTES = 16 * 1024;
 const SPARE_BLOCKS_MAX = 64;
 const BUFFER_BYTES_MIN = 512;
 
-const spareBlocks: Buffer[] = [];
+const spareBlocks = newSpareList();
 
 export class Job {
   readonly parts: JobParts;

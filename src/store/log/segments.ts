@@ -370,10 +370,23 @@ export class Segments {
     while (this.#residents.slice(0, -1).some(isDone)) this.#retire(this.#residents.shift()!);
   }
 
-  #takeWide(bytes: number): Arena | undefined {
+  #retireFlushed(): void {
     const residents = this.#residents;
     while (residents.length > 1 && residents[0]!.phase === "flushed")
       this.#retire(residents.shift()!);
+  }
+
+  /** Gives up the memory of all segments, in several calls: they have to be flushed first. REQUIRES: no command is running. */
+  vacate(): void {
+    if (this.#pipeline!.hold.isTaken || this.#isClosing) return;
+    const { pool } = this.#parts;
+    this.#retireFlushed();
+    pool.releaseFree();
+    if (!pool.hasWideInUse && this.unflushedBytes > pool.segmentBytes / 2) this.flushAll();
+  }
+
+  #takeWide(bytes: number): Arena | undefined {
+    this.#retireFlushed();
     return this.#parts.pool.hasWideInUse ? undefined : this.extend(bytes);
   }
 

@@ -44,6 +44,7 @@ export function cachesOf({
       typeof segments,
       | "arenas"
       | "growingWide"
+      | "vacate"
       | "isFlushing"
       | "isWideLeaving"
       | "onStall"

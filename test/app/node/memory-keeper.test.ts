@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { type KeeperParts, MemoryKeeper } from "../../../src/app/node/memory-keeper.ts";
 import { divideMemory } from "../../../src/app/node/memory-plan.ts";
 import { MemoryAccount } from "../../../src/base/memory/memory-account.ts";
+import { newSpareList } from "../../../src/base/memory/slab-pool.ts";
 import { SwappedMemory } from "../../../src/base/memory/swapped-memory.ts";
 import { Refusal } from "../../../src/base/reply-errors.ts";
 import { Config } from "../../../src/config/config.ts";
@@ -133,6 +134,7 @@ test.each([
   [235, 0, 1],
   [250, 0, 2],
   [220, 32, 2],
+  [250, 60, 15],
 ])(
   "at %d of 256 MiB, with %d more to come, MemoryKeeper drops compiled code %d times in half a minute",
   async (residentMib, comingMib, expected) => {
@@ -221,7 +223,12 @@ async function keptProcess(limitMib: number, filterCount = 0) {
   const plan = divideMemory(config);
   const account = new MemoryAccount(limitMib * MIB);
   const clock = new SimulatedClock(0);
-  const { store, parts } = await openStore({ ...memoryStoreOptions(), ...plan, account });
+  const { store, parts } = await openStore({
+    ...memoryStoreOptions(),
+    ...plan,
+    account,
+    syncPolicy: "always",
+  });
   const tables = store.caches.tables as TableMemory;
   for (let count = 0; count < filterCount; count++) {
     const table = {
@@ -246,7 +253,7 @@ async function keptProcess(limitMib: number, filterCount = 0) {
     store,
   );
   return {
-    ...{ config, store, parts, processMemory, executor },
+    ...{ account, config, store, parts, processMemory, executor },
     /** Looks `count` times at a process of `mib` besides the filters. Returns the number of filters. */
     async look(count: number, mib: number) {
       otherMib = mib;
@@ -297,4 +304,49 @@ test("a full process releases the runtime's machine code, once in two seconds", 
   await using kept = await keptProcess(256);
   await kept.look(300, 240);
   expect(kept.processMemory.releaseCode).toHaveBeenCalledTimes(2);
+});
+
+test("a long request closes the pool of a full process and empties its log, until the request ends", async () => {
+  await using kept = await keptProcess(256);
+  const { account, store } = kept;
+  const withKey = (index, action) =>
+    store.runUnit(() => {
+      store.select(keyOf(index), 0, keyOf(index).length);
+      action(Buffer.alloc(30_000, index));
+    });
+  for (let index = 0; index < 250; index++)
+    await withKey(index, (value) => store.strings.put(value, 0, value.length, 0));
+  const [long, other] = [0, 1].map(() => ({ kind: "client", heldBytes: 0 }));
+  await account.take(long, 50 * MIB);
+  await kept.look(5, 100);
+  expect(account.roomFor(other)).toBe(16 * MIB);
+  await kept.look(100, 225);
+  const wait = account.take(other, 100_000);
+  expect([other.heldBytes, account.isScarce]).toEqual([0, true]);
+  expect(store.caches.segments.writtenBytes).toBe(4 * MIB);
+  account.give(long, 50 * MIB);
+  await wait;
+  await kept.look(1, 225);
+  expect(account.isPoolClosed).toBe(false);
+  for (let index = 0; index < 250; index++)
+    await withKey(index, (value) => expect(store.find() && store.strings.copy()).toEqual(value));
+});
+
+test("thousands of sessions get room before they begin to wait", async () => {
+  await using kept = await keptProcess(256);
+  await kept.look(20, 205);
+  expect(kept.account.isTight).toBe(false);
+  kept.account.sessionCount = 9000;
+  await kept.look(20, 205);
+  expect(kept.account.isTight).toBe(true);
+});
+
+test("a full process frees its spare buffers", async () => {
+  await using kept = await keptProcess(256);
+  const spare = Buffer.allocUnsafeSlow(16_384);
+  newSpareList().push(spare);
+  await kept.look(20, 200);
+  expect(spare.length).toBe(16_384);
+  await kept.look(20, 230);
+  expect(spare.length).toBe(0);
 });

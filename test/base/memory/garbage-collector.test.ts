@@ -27,3 +27,16 @@ test("dropCompiled drops the code of live functions in this runtime", () => {
 test("dropCompiled still collects in a runtime without Bun.shrink", () => {
   expect(compiledAfterDrop("Bun.shrink = undefined;")).toBeGreaterThan(0);
 });
+
+test("trimHeap returns the holes between live buffers, in a thread that never waits", () => {
+  const program = `
+    import { collectAll, trimHeap } from ${JSON.stringify(SOURCE)};
+    const all = Array.from({ length: 4000 }, () => Buffer.allocUnsafeSlow(16_000).fill(1));
+    const wantedBytes = process.memoryUsage.rss() - 30e6;
+    for (let at = 0; at < all.length; at++) if (at % 4 > 0) all[at] = undefined;
+    collectAll();
+    for (let left = 100; left > 0 && process.memoryUsage.rss() > wantedBytes; ) if (trimHeap(true)) left--;
+    process.stdout.write(String(process.memoryUsage.rss() <= wantedBytes && all.length));`;
+  const { stdout } = Bun.spawnSync([process.execPath, "-e", program], { timeout: 30_000 });
+  expect(`${stdout}`).toBe("4000");
+});

@@ -3,9 +3,10 @@ import { MemoryGuard } from "../../../src/base/memory/memory-guard.ts";
 
 /** A guard of 1000 bytes whose collections leave `afterYoung` and `afterFull` bytes. */
 function guardOf(lentBytes = 0) {
-  const state = { resident: 0, afterYoung: 0, afterFull: 0 };
+  const state = { resident: 0, afterYoung: 0, afterFull: 0, trims: [] };
   const memory = {
     lentBytes,
+    trimHeap: (isThorough) => state.trims.push(isThorough) > 0,
     read: () => ({ residentBytes: 0, allocatedBytes: 0, heapUsedBytes: 0 }),
     residentBytes: () => state.resident,
     collectYoung: () => {
@@ -88,4 +89,16 @@ test("MemoryGuard tries young collections next to the budget, too", () => {
   lookAt(940);
   for (let count = 0; count < 5; count++) lookAt(state.resident + 16);
   expect([guard.youngCollections, guard.fullCollections]).toEqual([5, 1]);
+});
+
+test.each([
+  [180, []],
+  [220, [false]],
+  [245, [true]],
+])("at %d of 256 MiB, MemoryGuard trims the heap after a collection: %j", (mib, trims) => {
+  const { guard, state, lookAt } = guardOf();
+  guard.budgetBytes = 256 << 20;
+  state.afterYoung = state.afterFull = mib << 20;
+  for (let look = 0; look < 10; look++) lookAt(mib << 20);
+  expect(state.trims).toEqual(trims);
 });
