@@ -1,6 +1,7 @@
 /** The first commands of an open transaction, as RESP on the disk. EXEC reserves their memory again, and parses them. */
 import { SPILL_BLOCK_BYTES } from "../../base/disk/spill-file.ts";
 import { ByteSpool } from "../../base/disk/spool.ts";
+import { freeBuffer } from "../../base/memory/slab-pool.ts";
 import { WorkGroup } from "../../base/scheduler.ts";
 import type { SpilledCommands } from "../../execution/clients/transaction.ts";
 import { commandOf } from "../../execution/table/command-table.ts";
@@ -26,10 +27,11 @@ export class SpilledTransaction implements SpilledCommands {
   *spill(): Generator<void> {
     const { transaction, work, memory } = this.#session;
     const unreservedBytes = Math.max(0, transaction!.bytes - work.queuedBytes);
-    const parts: Uint8Array[] = [];
+    // The pieces are copied at once, since drain() frees a request when the next one begins.
+    const block = Buffer.allocUnsafeSlow(SPILL_BLOCK_BYTES);
     let bytes = 0;
     const write = (): void => {
-      this.spool.push(Buffer.concat(parts.splice(0)));
+      this.spool.push(Buffer.from(block.subarray(0, bytes)));
       while (this.spool.spill());
       bytes = 0;
     };
@@ -37,13 +39,16 @@ export class SpilledTransaction implements SpilledCommands {
     this.count += transaction!.specs.length;
     for (const [, request] of transaction!.takeQueue().drain()) {
       for (const part of requestPieces(request))
-        for (let at = 0; at < part.length; at += SPILL_BLOCK_BYTES) {
-          parts.push(part.subarray(at, at + SPILL_BLOCK_BYTES));
-          bytes += parts.at(-1)!.length;
-          if (bytes >= SPILL_BLOCK_BYTES) yield write();
+        for (let at = 0; at < part.length; ) {
+          const step = part.subarray(at, at + SPILL_BLOCK_BYTES - bytes);
+          block.set(step, bytes);
+          at += step.length;
+          bytes += step.length;
+          if (bytes === SPILL_BLOCK_BYTES) yield write();
         }
     }
     write();
+    freeBuffer(block);
     work.spilledBytes += unreservedBytes + memory.endQueue();
   }
 

@@ -84,6 +84,14 @@ test("a long queued command is spilled in steps", async () => {
   expect(await client.ask(["EXEC"])).toEqual(["*1\r\n:1"]);
 });
 
+test("a spilled transaction of many short commands keeps all their bytes", async () => {
+  const values = Array.from({ length: 500 }, (_, index) => Buffer.alloc(700, `${index} `));
+  await client.ask(["MULTI"], ...values.map((value) => ["APPEND", "key", value]));
+  Array.from(new SpilledTransaction(session).spill());
+  const [, stored] = await client.ask(["EXEC"], ["GET", "key"]);
+  expect(stored).toBe(shownBulk(Buffer.concat(values)));
+});
+
 test.each([
   ["the quorum returns", /^\+OK/],
   ["its time is up", /^-NOREPLICAS/],
