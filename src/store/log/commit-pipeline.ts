@@ -222,6 +222,11 @@ export class CommitPipeline {
     action?.();
   }
 
+  /** True after a failure or abandon(): no frame is closed or written any more. */
+  get isStopped(): boolean {
+    return this.#failed;
+  }
+
   /** Stops without closing the open frame. The files stay as they are. */
   async abandon(): Promise<void> {
     this.#failed = true;

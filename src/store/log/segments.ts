@@ -494,7 +494,7 @@ export class Segments {
 
   /** Starts a flush of everything written so far, unless one runs already. */
   flushAll(): void {
-    if (this.isBusy || this.#isClosing) return;
+    if (this.isBusy || this.#isClosing || this.#pipeline!.isStopped) return;
     if (this.#pipeline!.isReceiving) {
       this.flushReceived!();
       return;

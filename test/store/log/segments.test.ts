@@ -132,3 +132,26 @@ describe("groups of segments", () => {
     expect(level0Records()).toBe(KEYS);
   });
 });
+
+test.each(["abandoned", "closing"])(
+  "vacate leaves the log of a store alone that is %s",
+  async (state) => {
+    const { store } = fixture;
+    const { pipeline, segments } = partsOf(store);
+    while (segments.unflushedBytes <= segments.arenas.segmentBytes / 2)
+      await putAll("v".repeat(100));
+    if (state === "closing") {
+      roll();
+      while (residents()[0]!.phase !== "flushed")
+        await store.nextTurn().then(() => segments.flush());
+    }
+    await (state === "closing" ? segments.close() : pipeline.abandon());
+    await store.runUnit(() => {
+      store.select(Buffer.from("open"), 0, 4);
+      store.strings.put(Buffer.from("frame"), 0, 5, 0);
+    });
+    const count = residents().length;
+    segments.vacate();
+    expect(residents().length).toBe(count);
+  },
+);
