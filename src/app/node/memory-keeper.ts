@@ -281,8 +281,10 @@ export class MemoryKeeper {
     const headroomBytes = this.#roomBelow(FULL_MARGINS);
     const isTight = this.#looksLeft > GROWTH_LOOKS && count === SEGMENTS_MIN;
     const hasLongWork = comingBytes > account.portionBytes / 2 || segments.isWideLeaving;
-    account.isPoolClosed = isTight && hasLongWork && comingBytes > headroomBytes;
-    if (account.isPoolClosed || (isTight && this.#isNextToLimit)) segments.vacate();
+    const lacksRoom = isTight && hasLongWork && comingBytes > headroomBytes;
+    // All clients would wait for a slow one that cannot be spilled. A spill asks for room for both its input and its reservation.
+    account.isPoolClosed = lacksRoom && account.canSpill(2 * account.heldBytes);
+    if (lacksRoom || (isTight && this.#isNextToLimit)) segments.vacate();
     account.isExhausted = !hasMore && headroomBytes < 0;
     this.#limitTables(hasMore ? 0 : -headroomBytes);
     account.setHeadroom(hasMore ? headroomBytes : Number.POSITIVE_INFINITY, isTight);

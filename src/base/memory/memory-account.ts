@@ -69,6 +69,8 @@ export class MemoryAccount {
   makeRoom: (bytes: number) => void = () => undefined;
   /** Called while memory is scarce, and when a holder begins to wait. It must not call the account. */
   onShort: (() => void) | undefined = undefined;
+  /** Returns whether so many bytes of waiting holders could move to the disk. */
+  canSpill: (bytes: number) => boolean = () => true;
   /** Whether the loose bytes exceed half of the pool, and all of it. Hot. */
   isScarce = false;
   isFlooded = false;

@@ -46,6 +46,7 @@ export class Spiller {
   constructor(parts: SpillerParts) {
     this.#parts = parts;
     this.file = parts.file;
+    parts.account.canSpill = (bytes) => this.hasRoom(bytes);
     parts.account.onShort = () => {
       this.#timer ??= parts.clock.after(REVIEW_MS, () => void this.#review());
     };

@@ -11,8 +11,10 @@ import { Refusal } from "../../../src/base/reply-errors.ts";
 import { Config } from "../../../src/config/config.ts";
 import { Lsm } from "../../../src/lsm/lsm.ts";
 import type { TableMemory } from "../../../src/lsm/table/table-memory.ts";
+import { Spiller } from "../../../src/server/session/spiller.ts";
 import { openStore } from "../../../src/store/open-store.ts";
 import { memoryStoreOptions } from "../../store/memory-store.ts";
+import { memorySpill } from "../../support/memory-spill.ts";
 import { SimulatedClock } from "../../support/simulated-clock.ts";
 
 const MIB = 1 << 20;
@@ -330,6 +332,24 @@ test("a long request closes the pool of a full process and empties its log, unti
   expect(account.isPoolClosed).toBe(false);
   for (let index = 0; index < 250; index++)
     await withKey(index, (value) => expect(store.find() && store.strings.copy()).toEqual(value));
+});
+
+test.each([
+  [0, true],
+  [40, true],
+  [1000, false],
+])("with %d MiB to spill to, others get memory beside a long request: %p", async (mib, isOpen) => {
+  await using kept = await keptProcess(256);
+  const { account } = kept;
+  new Spiller({
+    account,
+    clock: new SimulatedClock(0),
+    file: memorySpill(mib * MIB),
+    sessions: [],
+  });
+  await account.take({ kind: "client", heldBytes: 0 }, 50 * MIB);
+  await kept.look(20, 225);
+  expect(account.tryTake({ kind: "client", heldBytes: 0 }, 100_000)).toBe(isOpen);
 });
 
 test("thousands of sessions get room before they begin to wait", async () => {
