@@ -364,9 +364,10 @@ test("thousands of sessions get room before they begin to wait", async () => {
 test("a full process frees its spare buffers", async () => {
   await using kept = await keptProcess(256);
   const spare = Buffer.allocUnsafeSlow(16_384);
-  newSpareList().push(spare);
+  const spares = newSpareList();
+  spares.push(spare);
   await kept.look(20, 200);
   expect(spare.length).toBe(16_384);
   await kept.look(20, 230);
-  expect(spare.length).toBe(0);
+  expect([spare.length, spares.length]).toEqual([0, 0]);
 });

@@ -110,3 +110,10 @@ test.each([
   else authority.admission = "accept";
   expect((await replies)[0]).toMatch(reply);
 });
+
+test("the account counts a session until it has closed", async () => {
+  expect(context.account.sessionCount).toBe(1);
+  client.vanish();
+  await until("the session has closed", async () => session.isClosed);
+  expect(context.account.sessionCount).toBe(0);
+});

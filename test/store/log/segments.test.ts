@@ -155,3 +155,17 @@ test.each(["abandoned", "closing"])(
     expect(residents().length).toBe(count);
   },
 );
+
+test("vacate retires no segment while the store is held", async () => {
+  const { pipeline, segments } = partsOf(fixture.store);
+  await putAll("one");
+  roll();
+  while (residents()[0]!.phase !== "flushed")
+    await fixture.store.nextTurn().then(() => segments.flush());
+  void pipeline.hold.take(() => undefined);
+  segments.vacate();
+  const heldCount = residents().length;
+  pipeline.hold.release();
+  segments.vacate();
+  expect([heldCount, residents().length]).toEqual([2, 1]);
+});

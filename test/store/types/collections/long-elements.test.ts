@@ -65,3 +65,23 @@ test.each([100, 400])("each of a list's %d short elements can become a long one"
   });
   expect(await fixture.closeAndCheck()).toEqual([]);
 });
+
+test("dropShown frees the copy of a long element, and the list keeps the element", async () => {
+  const fixture = await CollectionsFixture.open();
+  const long = Buffer.alloc(70_000, "element ");
+  await fixture.run("l", (collections) => {
+    const list = collections.list();
+    list.add(0, long, 0, long.length);
+    list.save();
+  });
+  await fixture.run("l", (collections) => {
+    const list = collections.list();
+    list.show(0);
+    const { bytes } = list;
+    list.dropShown();
+    expect(bytes.length).toBe(0);
+    list.show(0);
+    expect(list.takeShown()).toEqual(long);
+  });
+  expect(await fixture.closeAndCheck()).toEqual([]);
+});
