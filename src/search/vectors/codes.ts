@@ -11,7 +11,7 @@
  * The sum comes from tables, one for each four signs. One instruction looks up 16 codes (André and others, VLDB 2015).
  */
 import { copyOf, putWord, wordAt } from "../../base/bytes/bytes.ts";
-import { Block, LIMIT_AT } from "./kernel-source.ts";
+import { Block, LIMIT_AT, Results } from "./kernel-source.ts";
 import { Area, kernels } from "./kernels.ts";
 import { distanceAt, distanceOf, type Point } from "./points.ts";
 import type { VectorSpec } from "./vector-spec.ts";
@@ -136,16 +136,14 @@ export class Estimator {
     const { estimate, floats, words } = this.#kernels;
     const tableBytes = this.#query.length;
     floats[(TERMS + LIMIT_AT) >> 2] = limit;
-    for (let first = 0; first < count; first += Block.ENTRIES) {
+    estimate(BOUNDS, at, (at + count * this.#codeBytes) | 0, TABLES, tableBytes, TERMS);
+    let results = BOUNDS;
+    for (let first = 0; first < count; first += Block.ENTRIES, results += Results.BYTES) {
       const block = (at + first * this.#codeBytes) | 0;
-      for (
-        let bits = estimate(BOUNDS, block, TABLES, tableBytes, TERMS);
-        bits !== 0;
-        bits &= bits - 1
-      ) {
+      for (let bits = words[(results + Results.BITS_AT) >> 2]!; bits !== 0; bits &= bits - 1) {
         const column = 31 - Math.clz32(bits & -bits);
         if (first + column < count)
-          take(floats[(BOUNDS >> 2) + column]!, words[(block >> 2) + column]!);
+          take(floats[(results >> 2) + column]!, words[(block >> 2) + column]!);
       }
     }
   }

@@ -153,14 +153,18 @@ const TERMS = [
 ] as const;
 export const LIMIT_AT = 4 * TERMS.indexOf("limit");
 
+/** `estimate` writes for each block: 16 × result (f32) │ a bit for each result within the limit (u32) │ padding */
+export const Results = { BITS_AT: 64, BYTES: 80 } as const;
+
 function estimate(): string {
-  const term = (name: (typeof TERMS)[number]) =>
-    `(v128.load32_splat offset=${4 * TERMS.indexOf(name)} (local.get $terms))`;
+  const term = (name: (typeof TERMS)[number]) => `(local.get $${name})`;
+  const loadTerm = (i: number) =>
+    `(local.set $${TERMS[i]} (v128.load32_splat offset=${4 * i} (local.get $terms)))`;
   const addRow = (i: number) => `
     (local.set $signs ${load("$row", Block.ROWS_AT + Block.ENTRIES * i)})
     (local.set $found (i8x16.add
-      (i8x16.swizzle ${load("$tables", 32 * i)} (v128.and (local.get $signs) (local.get $nibble)))
-      (i8x16.swizzle ${load("$tables", 32 * i + 16)} (v128.and (i16x8.shr_u (local.get $signs) (i32.const 4)) (local.get $nibble)))))
+      (i8x16.swizzle ${load("$table", 32 * i)} (v128.and (local.get $signs) (local.get $nibble)))
+      (i8x16.swizzle ${load("$table", 32 * i + 16)} (v128.and (i16x8.shr_u (local.get $signs) (i32.const 4)) (local.get $nibble)))))
     (local.set $sums0 (i16x8.add (local.get $sums0) (i16x8.extend_low_i8x16_u (local.get $found))))
     (local.set $sums1 (i16x8.add (local.get $sums1) (i16x8.extend_high_i8x16_u (local.get $found))))`;
   const storeFour = (i: number) => `
@@ -180,15 +184,23 @@ function estimate(): string {
   const markFour = (i: number) => `
     (i32x4.bitmask (f32x4.le ${load("$to", 16 * i)} ${term("limit")}))
     (i32.const ${4 * i}) i32.shl i32.or`;
-  return `
-  (func (export "estimate") (param $to i32) (param $block i32) (param $tables i32) (param $bytes i32) (param $terms i32) (result i32)
-    (local $end i32) (local $row i32) (local $nibble v128) (local $signs v128) (local $found v128)
-    (local $sums0 v128) (local $sums1 v128) (local $square v128) (local $scale v128) (local $sum v128) (local $error v128)
-    (local.set $nibble (i8x16.splat (i32.const 15)))
+  const body = `
     (local.set $row (local.get $block))
-    ${loop({ $tables: 4 * 32, $row: 4 * Block.ENTRIES }, times(4, addRow))}
+    (local.set $table (local.get $tables))
+    ${times(2, (i) => `(local.set $sums${i} (v128.const i32x4 0 0 0 0))`)}
+    ${loop({ $table: 8 * 32, $row: 8 * Block.ENTRIES }, times(8, addRow))}
     ${times(4, storeFour)}
-    (i32.const 0) ${times(4, markFour)})`;
+    (local.get $to) (i32.const 0) ${times(4, markFour)} (i32.store offset=${Results.BITS_AT})
+    ${advance("$to", Results.BYTES)}
+    (local.set $block (i32.add (local.get $row) (i32.const ${Block.ROWS_AT})))`;
+  return `
+  (func (export "estimate") (param $to i32) (param $block i32) (param $blocksEnd i32) (param $tables i32) (param $bytes i32) (param $terms i32)
+    (local $end i32) (local $row i32) (local $table i32) (local $nibble v128) (local $signs v128) (local $found v128)
+    (local $sums0 v128) (local $sums1 v128) (local $square v128) (local $scale v128) (local $sum v128) (local $error v128)
+    ${times(TERMS.length, (i) => `(local $${TERMS[i]} v128)`)}
+    ${times(TERMS.length, loadTerm)}
+    (local.set $nibble (i8x16.splat (i32.const 15)))
+    (loop $blocks ${body} (br_if $blocks (i32.lt_u (local.get $block) (local.get $blocksEnd)))))`;
 }
 
 function dotLevels(): string {
@@ -200,6 +212,27 @@ function dotLevels(): string {
     (local $end i32) (local $sum v128)
     ${loop({ $narrow: STRIDE_BYTES, $wide: 2 * STRIDE_BYTES }, body)}
     ${addLanes("i32x4", "$sum")})`;
+}
+
+export const ROWS_AT_ONCE = 4;
+
+function dotRows(): string {
+  const eachRow = (code: (row: number) => string) => times(ROWS_AT_ONCE, code);
+  const wordOf = (row: number) =>
+    `(i32.add (local.get $words) (i32.mul (local.get $gap) (i32.const ${row})))`;
+  const addEight = (i: number) => (row: number) =>
+    `
+    (local.set $sum${row} (i32x4.add (local.get $sum${row})
+      (i32x4.dot_i16x8_s (v128.load8x8_s offset=${8 * i} (local.get $row${row})) (local.get $eight))))`;
+  const body = `
+    ${times(STRIDE_BYTES / 16, (i) => `(local.set $eight ${load("$wide", 16 * i)}) ${eachRow(addEight(i))}`)}
+    ${eachRow((row) => advance(`$row${row}`, STRIDE_BYTES / 2))}`;
+  return `
+  (func (export "dotRows") (param $words i32) (param $gap i32) (param $wide i32) (param $bytes i32)
+    (local $end i32) (local $eight v128) ${eachRow((row) => `(local $row${row} i32) (local $sum${row} v128)`)}
+    ${eachRow((row) => `(local.set $row${row} (i32.load ${wordOf(row)}))`)}
+    ${loop({ $wide: STRIDE_BYTES }, body)}
+    ${eachRow((row) => `${wordOf(row)} ${addLanes("i32x4", `$sum${row}`)} i32.store`)})`;
 }
 
 export const kernelSource = (pageCount: number): string => `
@@ -215,6 +248,7 @@ export const kernelSource = (pageCount: number): string => `
   ${mapping("addTimes", 16, `(f32x4.add ${load("$to")} (f32x4.mul ${load("$from")} ${splat("$number")}))`)}
   ${mapping("clamp", 16, `(f32x4.pmax (f32x4.pmin ${load("$from")} ${splat("$number")}) (f32x4.neg ${splat("$number")}))`)}
   ${dotLevels()}
+  ${dotRows()}
   ${butterflies()}
   ${packSigns()}
   ${widestGroup()}

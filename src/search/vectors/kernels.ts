@@ -11,6 +11,8 @@ export const VECTOR_BYTES_MAX = 256 * KIB;
 /** 4,096 floats. */
 export const POINT_BYTES_MAX = 16 * KIB;
 export const ROWS_BYTES_MAX = 768 * KIB;
+/** A multiple of ROWS_AT_ONCE. */
+export const BATCH_ROWS_MAX = 1024;
 
 let reservedBytes = 0;
 
@@ -32,10 +34,12 @@ export const Area = {
   TABLES: reserve(POINT_BYTES_MAX),
   TERMS: reserve(KIB),
   PAGE: reserve(POINT_BYTES_MAX),
+  /** The Results of a page, which has at most 12 blocks. */
   BOUNDS: reserve(KIB),
   // sketches.ts
   FLOATS: reserve(VECTOR_BYTES_MAX / 2),
   LEVELS: reserve(VECTOR_BYTES_MAX / 4),
+  DOTS: reserve(4 * BATCH_ROWS_MAX),
   END: reserve(0),
 } as const;
 
@@ -48,6 +52,8 @@ interface KernelExports {
   readonly dot64: Reduction;
   /** The dot product of signed bytes with as many signed 16-bit numbers. */
   readonly dotLevels: Reduction;
+  /** Replaces ROWS_AT_ONCE addresses, stored `gap` bytes apart, by their dotLevels() with `bytes` at `wide`. */
+  dotRows(words: number, gap: number, wide: number, bytes: number): void;
   /** Returns the square of the Euclidean distance. */
   readonly squaredGap: Reduction;
   readonly squaredGap64: Reduction;
@@ -69,13 +75,20 @@ interface KernelExports {
   /** Writes a table for each group of four. It has a byte for each choice of signs: middle + factor × the signed sum. */
   tabulate(to: number, from: number, bytes: number, factor: number, middle: number): void;
   /**
-   * Looks up the signs of each entry of a block in `bytes` of tables, adds the results to a sum, and writes
+   * Looks up the signs of each entry of some blocks in `bytes` of tables, adds the results to a sum, and writes
    *
    *     base + squareWeight × square − sumWeight × scale × (sum − sumMiddle) − errorWeight × √(dimensions × scale² − square)
    *
-   * Returns a bit for each entry whose result is within the limit.
+   * as Results (kernel-source.ts). It takes each block that starts before `end`, and at least one.
    */
-  estimate(to: number, block: number, tables: number, bytes: number, terms: number): number;
+  estimate(
+    to: number,
+    blocks: number,
+    end: number,
+    tables: number,
+    bytes: number,
+    terms: number,
+  ): void;
 }
 
 /** The kernels, with views of their memory. growMemory() replaces the views. */

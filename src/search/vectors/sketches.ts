@@ -12,6 +12,7 @@
  * A slab has the rows of consecutive documents. The scale of an unknown row is NaN. A document without a vector has an infinite base.
  */
 import { Distances } from "./distances.ts";
+import { ROWS_AT_ONCE } from "./kernel-source.ts";
 import { Area, kernels } from "./kernels.ts";
 import { pointBytesOf } from "./points.ts";
 import { SLAB_BYTES, type Slabs } from "./slabs.ts";
@@ -136,7 +137,7 @@ export class Sketches {
 /** The owner of the levels that are in the kernels' memory. */
 let current: SketchBounds | undefined;
 
-/** Bounds the distances from one query. Hot: of() allocates nothing. */
+/** Bounds the distances from one query. Hot: of() and ofEach() allocate nothing. */
 export class SketchBounds {
   readonly #kernels = kernels();
   /** Their padding is zero, so that of a row does not count. */
@@ -164,8 +165,32 @@ export class SketchBounds {
   of(row: number): number {
     if (row === 0) return Number.NEGATIVE_INFINITY;
     if (current !== this) this.#loadLevels();
-    const { floats, dotLevels } = this.#kernels;
-    const dot = dotLevels(row + LEVELS_AT, Area.LEVELS, this.#levels.length);
+    const dot = this.#kernels.dotLevels(row + LEVELS_AT, Area.LEVELS, this.#levels.length);
+    return this.#boundOf(row, dot);
+  }
+
+  /**
+   * Writes of() for the first `count` rows to `bounds`. It walks their quarters side by side, because the processor fetches ahead
+   * in each. FLAT in `bench vectors` shows the gain. REQUIRES: at most BATCH_ROWS_MAX rows.
+   */
+  ofEach(rows: Int32Array, count: number, bounds: Float64Array): void {
+    if (current !== this) this.#loadLevels();
+    const { words, dotRows } = this.#kernels;
+    const dotsAt = Area.DOTS >> 2;
+    const gap = Math.ceil(count / ROWS_AT_ONCE) | 0;
+    for (let index = 0; index < gap * ROWS_AT_ONCE; index++)
+      words[dotsAt + index] = index < count ? rows[index]! + LEVELS_AT : 0;
+    for (let index = 0; index < gap; index++)
+      dotRows((dotsAt + index) << 2, gap << 2, Area.LEVELS, this.#levels.byteLength);
+    for (let index = 0; index < count; index++)
+      bounds[index] =
+        rows[index] === 0
+          ? Number.NEGATIVE_INFINITY
+          : this.#boundOf(rows[index]!, words[dotsAt + index]!);
+  }
+
+  #boundOf(row: number, dot: number): number {
+    const { floats } = this.#kernels;
     const at = row >> 2;
     const bound =
       this.#baseWeight * (this.#base + floats[at + Row.BASE]!) -

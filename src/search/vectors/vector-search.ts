@@ -16,6 +16,7 @@ import { BOUND_DEVIATIONS, Estimator } from "./codes.ts";
 import { Distances } from "./distances.ts";
 import type { FieldParts } from "./field-parts.ts";
 import { IdHeap } from "./id-heap.ts";
+import { BATCH_ROWS_MAX } from "./kernels.ts";
 import type { ListCache } from "./list-cache.ts";
 import { NearestLists } from "./nearest-lists.ts";
 import { pointOf } from "./points.ts";
@@ -67,6 +68,15 @@ const IGNORED_SHARE = 1 / 16;
 const HITS_PER_STEP = 4096;
 const HIT_BYTES = 96;
 const CANDIDATE_BYTES = 24;
+/** The sketches of a batch have to stay in the processor's cache. */
+const BATCH_BYTES = 256 * 1024;
+
+/** The documents that an exact scan bounds at once. Valid within one call. */
+const batch = {
+  documents: new Int32Array(BATCH_ROWS_MAX),
+  rows: new Int32Array(BATCH_ROWS_MAX),
+  bounds: new Float64Array(BATCH_ROWS_MAX),
+};
 
 /** Returns false if it needs another step. */
 type Task = () => boolean;
@@ -150,39 +160,54 @@ export class VectorSearch {
   }
 
   #exactScan(): Task {
-    const { parts, vectors } = this.#field;
-    const allowed = this.#allowed;
-    const { slotCount } = vectors;
-    let first = 0;
+    const unsketched: number[] = [];
+    let word = 0;
     return () => {
-      while (first < 32 * allowed.length) {
-        if (parts.isStepOver) return false;
-        if (this.#candidates.size > SKETCHED_CANDIDATES_MAX && !this.#measureCandidates())
-          return false;
-        const rest = allowed[first >>> 5]! >> (first & 31);
-        if (rest << (32 - slotCount) !== 0) this.#offerPage(first);
-        first = rest === 0 ? (first | 31) + 1 : first + slotCount;
+      while (word < this.#allowed.length || unsketched.length > 0) {
+        if (this.#field.parts.isStepOver) return false;
+        if (unsketched.length > 0) {
+          this.#measurePage(unsketched.at(-1)!);
+          unsketched.pop();
+        } else if (this.#candidates.size > SKETCHED_CANDIDATES_MAX) this.#measureCandidates();
+        else word = this.#offerBatch(word, unsketched);
       }
       return this.#measureCandidates();
     };
   }
 
-  #offerPage(first: number): void {
-    const bound = this.#boundOfPage(first);
-    // Pages without sketches are read in their order.
-    if (bound === Number.NEGATIVE_INFINITY) this.#measurePage(first);
-    else if (this.#isWithinReach(bound)) this.#candidates.push(bound, first);
+  /** Bounds the allowed documents from a word of the bitmap on, and offers their pages. Returns the next word. Reads no part. */
+  #offerBatch(firstWord: number, unsketched: number[]): number {
+    const { parts, sketches } = this.#field;
+    const { documents, rows, bounds } = batch;
+    const allowed = this.#allowed;
+    const wantedCount = Math.min(BATCH_ROWS_MAX - 32, Math.ceil(BATCH_BYTES / sketches.rowBytes));
+    let word = firstWord;
+    let count = 0;
+    for (; word < allowed.length && count < wantedCount; word++)
+      for (let bits = allowed[word]!; bits !== 0; count++) {
+        const bit = 31 - Math.clz32(bits & (~bits + 1));
+        bits ^= 1 << bit;
+        documents[count] = 32 * word + bit;
+        rows[count] = sketches.rowOf(32 * word + bit);
+      }
+    this.#bounds.ofEach(rows, count, bounds);
+    parts.countScan(count * sketches.rowBytes);
+    this.#offerPages(count, unsketched);
+    return word;
   }
 
-  /** Returns the least bound that the sketches give for the allowed documents of a page. */
-  #boundOfPage(first: number): number {
-    const { parts, vectors, sketches } = this.#field;
-    let least = Number.POSITIVE_INFINITY;
-    for (let document = first; document < first + vectors.slotCount; document++)
-      if (this.#isAllowed(document))
-        least = Math.min(least, this.#bounds.of(sketches.rowOf(document)));
-    parts.countScan(vectors.slotCount * sketches.rowBytes);
-    return least;
+  /** Offers each page of the batch by its least bound. Pages that lack a sketch go to a stack, so that they are read in their order. */
+  #offerPages(count: number, unsketched: number[]): void {
+    const { documents, bounds } = batch;
+    const { slotCount } = this.#field.vectors;
+    for (let index = count - 1; index >= 0; ) {
+      const first = documents[index]! & -slotCount;
+      let least = Number.POSITIVE_INFINITY;
+      for (; index >= 0 && documents[index]! >= first; index--)
+        if (bounds[index]! <= this.#distanceMax) least = Math.min(least, bounds[index]!);
+      if (least === Number.NEGATIVE_INFINITY) unsketched.push(first);
+      else if (this.#isWithinReach(least)) this.#candidates.push(least, first);
+    }
   }
 
   #isWithinReach(sketchBound: number): boolean {

@@ -124,3 +124,32 @@ test("A slab gives way to a greater cache, and returns its pages and its address
       .includes(1),
   ).toBe(process.platform !== "linux");
 });
+
+test("Bounds of a batch equal those of single rows, for any length and after another query", () => {
+  const model = new ModelField({ dimensions: 70 });
+  const { spec } = model;
+  const draw = () => encodeVector(spec, model.draw());
+  const sketches = new Sketches(spec, new Slabs(model));
+  sketches.reserve(0);
+  for (let document = 2; document < 11; document++) sketches.put(document, draw());
+  sketches.put(1, undefined);
+  const rows = [9, 8, 0, 1, 1e6, 2, 3, 4, 5, 6, 10].map((document) => sketches.rowOf(document));
+  for (let count = 0; count <= rows.length; count++) {
+    const bounds = new SketchBounds(spec, draw());
+    const results = new Float64Array(count);
+    bounds.ofEach(Int32Array.from(rows), count, results);
+    expect([...results]).toEqual(rows.slice(0, count).map((row) => bounds.of(row)));
+  }
+});
+
+test("FLAT misses no document over several batches, with interrupts and with some sketches", () => {
+  const model = new ModelField({ algorithm: "FLAT", dimensions: 4 }).fill(2500);
+  const query = model.draw();
+  const options = { count: 2500, filter: (document: number) => document % 7 !== 3 };
+  for (const slabCount of [0, 2, 9]) {
+    model.limitCaches(slabCount * SLAB_BYTES).warm();
+    const search = model.begin(query, options);
+    for (const interruptAt of [1, 3, 40]) model.parts.abort(interruptAt, () => search.step());
+    expect(model.finish(search)).toEqual(model.expected(query, options));
+  }
+});
