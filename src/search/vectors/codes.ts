@@ -88,7 +88,7 @@ export interface EstimateOptions {
 }
 
 /** Blocks in the kernels' memory. */
-interface LoadedCodes {
+export interface LoadedCodes {
   readonly at: number;
   readonly count: number;
 }

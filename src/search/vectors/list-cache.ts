@@ -11,7 +11,9 @@ import type { ListPages } from "./list-pages.ts";
 import { SLAB_BYTES, type Slabs } from "./slabs.ts";
 
 /** The objects of one cached part. */
-const ENTRY_BYTES = 128;
+const ENTRY_BYTES = 160;
+/** A longer list has no layout, so its scan can pause. */
+const LAYOUT_PAGES_MAX = 32;
 
 interface LoadedPart {
   /** The address of the centre or of the blocks, valid until the next use of a part. */
@@ -20,9 +22,12 @@ interface LoadedPart {
 
 export interface LoadedHead extends LoadedPart {
   readonly lastPage: number;
+  /** The result of layoutOf(), until a page of the list leaves the cache. */
+  layout: number[] | undefined;
 }
 
 export interface LoadedPage extends LoadedPart {
+  readonly list: number;
   readonly previous: number;
   readonly end: number;
   readonly count: number;
@@ -37,6 +42,7 @@ interface CellSlab {
 /** Parts of one kind, in cells of one length. */
 class Cells<Part extends LoadedPart> {
   readonly parts = new Map<number, Part>();
+  onDiscard: ((part: Part) => void) | undefined = undefined;
   readonly #slabs: Slabs;
   readonly #cellBytes: number;
   readonly #cellCount: number;
@@ -75,7 +81,7 @@ class Cells<Part extends LoadedPart> {
 
   #lose(at: number): void {
     const slab = this.#byAddress.get(at)!;
-    for (const number of slab.numbers) this.parts.delete(number);
+    for (const number of slab.numbers) this.discard(number);
     this.#byAddress.delete(at);
     this.#withRoom.delete(slab);
   }
@@ -88,6 +94,7 @@ class Cells<Part extends LoadedPart> {
     slab.numbers[offset / this.#cellBytes] = 0;
     this.#withRoom.add(slab);
     this.parts.delete(number);
+    this.onDiscard?.(part);
   }
 }
 
@@ -103,6 +110,10 @@ export class ListCache {
     this.#stored = stored;
     this.#heads = new Cells(slabs, stored.pointBytes);
     this.#pages = new Cells(slabs, stored.blocksBytesMax);
+    this.#pages.onDiscard = ({ list }) => {
+      const head = this.#heads.parts.get(list);
+      if (head !== undefined) head.layout = undefined;
+    };
     parts.onChange = (number) => {
       this.#heads.discard(number);
       this.#pages.discard(number);
@@ -130,19 +141,48 @@ export class ListCache {
     return page;
   }
 
+  /**
+   * Returns the address and the count of each page in turn, if the list is short and all its pages are cached. That saves a large
+   * field several misses of the processor's cache for each page (`bench vectors --parts large`).
+   */
+  layoutOf(head: LoadedHead): readonly number[] | undefined {
+    head.layout ??= this.#findLayout(head);
+    this.#parts.countScan(((head.layout?.length ?? 0) >> 1) * this.#stored.blocksBytesMax);
+    return head.layout;
+  }
+
+  #findLayout({ lastPage }: LoadedHead): number[] | undefined {
+    const layout = [];
+    let page = this.#pages.parts.get(lastPage);
+    while (page !== undefined && layout.length < 2 * LAYOUT_PAGES_MAX) {
+      const { at, count, end, previous } = page;
+      layout.push(at, count);
+      if (previous === 0 && end === count) return layout;
+      page = this.#pages.parts.get(previous);
+      // pageBefore() reports the damage.
+      if (page?.end !== end - count) break;
+    }
+    return undefined;
+  }
+
   #loadHead(list: number): LoadedHead | undefined {
     const head = this.#stored.head(list);
     if (head === undefined) return undefined;
-    return this.#heads.load(list, { at: Area.RIGHT, lastPage: head.lastPage }, head.centre, 0);
+    return this.#heads.load(
+      list,
+      { at: Area.RIGHT, lastPage: head.lastPage, layout: undefined },
+      head.centre,
+      0,
+    );
   }
 
   #loadPage(number: number): LoadedPage | undefined {
     const page = this.#stored.page(number);
     if (page === undefined) return undefined;
-    const { previous, end, count, codes } = page;
+    const { list, previous, end, count, codes } = page;
     return this.#pages.load(
       number,
-      { at: Area.PAGE, previous, end, count },
+      { at: Area.PAGE, list, previous, end, count },
       codes.bytes,
       codes.start,
     );

@@ -12,7 +12,7 @@
  */
 
 import { copyOf } from "../../base/bytes/bytes.ts";
-import { BOUND_DEVIATIONS, Estimator } from "./codes.ts";
+import { BOUND_DEVIATIONS, Estimator, type LoadedCodes } from "./codes.ts";
 import { Distances } from "./distances.ts";
 import type { FieldParts } from "./field-parts.ts";
 import { IdHeap } from "./id-heap.ts";
@@ -55,9 +55,11 @@ export interface FieldData {
 const VECTORS_PER_LIST = 4;
 /** A search of n documents sees the codes of this × √n full lists. `bench vectors` shows the recall. */
 const EFFORT = 0.28;
-/** Beyond so many documents, equal recall needs an equal share of the codes. The factor that this takes is bounded. */
+/** Beyond so many documents, a search that still finds hits continues. The factor that this may take is bounded. */
 const LARGE_COUNT = 100_000;
-const LARGE_FACTOR_MAX = 3.3;
+const LARGE_FACTOR_MAX = 6;
+/** Such a search sees so many times the codes that it had seen at its latest hit. */
+const PATIENCE = 5;
 const CODES_PER_HIT = 16;
 const DEFAULT_EF = 10;
 const CANDIDATES_MAX = 8192;
@@ -91,6 +93,16 @@ function* resultOf<Result>(read: () => Result): Plan<Result> {
   return result!;
 }
 
+/** Returns the number of codes to see, given the usual number and the number at the latest hit. */
+export function extendedCount(
+  usualCount: number,
+  seenAtHit: number,
+  documentCount: number,
+): number {
+  const factorMax = Math.min(LARGE_FACTOR_MAX, documentCount / LARGE_COUNT);
+  return Math.max(usualCount, Math.min(factorMax * usualCount, PATIENCE * seenAtHit));
+}
+
 export class VectorSearch {
   /** By distance, then by document. Complete once step() has returned true. */
   readonly hits: VectorHit[] = [];
@@ -98,7 +110,6 @@ export class VectorSearch {
   readonly #query: VectorQuery;
   readonly #distances: Distances;
   readonly #bounds: SketchBounds;
-  readonly #effort: number;
   /** Signed, so that the compiler keeps each word an integer. */
   readonly #allowed: Int32Array;
   readonly #plan: Plan;
@@ -112,6 +123,7 @@ export class VectorSearch {
   readonly #candidates = new IdHeap();
   /** The number of allowed codes that have been scanned. */
   #seenCount = 0;
+  #seenAtHit = 0;
   #isFiltered = true;
 
   constructor(field: FieldData, query: VectorQuery) {
@@ -121,8 +133,6 @@ export class VectorSearch {
     this.#bounds = new SketchBounds(field.spec, this.#query.query);
     const { buffer, byteOffset, length } = query.allowed;
     this.#allowed = new Int32Array(buffer, byteOffset, length);
-    const growth = Math.sqrt(query.allowedCount / LARGE_COUNT);
-    this.#effort = EFFORT * Math.min(LARGE_FACTOR_MAX, Math.max(1, growth));
     this.#distanceMax = query.radius ?? Number.POSITIVE_INFINITY;
     this.#plan = this.#run();
     this.#task = this.#plan.next();
@@ -238,9 +248,19 @@ export class VectorSearch {
     const nearest = yield* resultOf(() => new NearestLists(pages, point, spec.metric));
     const excludedCount = (yield* resultOf(() => vectors.extent)) - this.#query.allowedCount;
     this.#isFiltered = excludedCount > IGNORED_SHARE * this.#codesWanted(lengthMax);
+    // A hit can extend the search from here on, so candidates do not wait. It is a little early, to measure those that have waited.
+    const promptFrom =
+      this.#query.allowedCount > LARGE_COUNT
+        ? this.#codesWanted(lengthMax) / PATIENCE - lengthMax
+        : Number.POSITIVE_INFINITY;
+    let list: number | undefined;
+    const findList = () => {
+      list = nearest.next();
+      return true;
+    };
     let sizeMax = 0;
     while (this.#seenCount < this.#codesWanted(lengthMax)) {
-      const list = yield* resultOf(() => nearest.next());
+      yield findList;
       if (list === undefined) break;
       // Equal vectors make a list that cannot be split. It must not use up the share of other lists.
       const seenMax = this.#seenCount + lengthMax;
@@ -248,7 +268,8 @@ export class VectorSearch {
       this.#seenCount = Math.min(this.#seenCount, seenMax);
       // The first hits give a distance that excludes most further codes. The best candidates lower it from time to time.
       const { size } = this.#candidates;
-      if (size > CANDIDATES_MAX / 2) yield () => this.#measureCandidates();
+      if (size > (this.#seenCount < promptFrom ? CANDIDATES_MAX / 2 : 0))
+        yield () => this.#measureCandidates();
       else if (this.#best.size < this.#query.count || size > sizeMax) {
         yield () => this.#measureCandidates(Math.max(0, size - this.#query.count));
         sizeMax = 2 * this.#candidates.size + CODES_PER_HIT * this.#query.count;
@@ -266,7 +287,8 @@ export class VectorSearch {
     const { allowedCount, efRuntime = DEFAULT_EF } = this.#query;
     const hitCount = this.#best.size;
     const breadth = Math.max(1, efRuntime / DEFAULT_EF, Math.sqrt(hitCount / DEFAULT_EF));
-    return this.#effort * lengthMax * Math.sqrt(breadth * allowedCount) + CODES_PER_HIT * hitCount;
+    const usualCount = EFFORT * lengthMax * Math.sqrt(breadth * allowedCount);
+    return extendedCount(usualCount, this.#seenAtHit, allowedCount) + CODES_PER_HIT * hitCount;
   }
 
   #listScan(pages: ListCache, list: number, estimator: Estimator): Task {
@@ -276,19 +298,29 @@ export class VectorSearch {
       const head = pages.head(list);
       if (head === undefined) return true;
       estimator.aim(head.at);
+      const layout = nextPage === 0 ? pages.layoutOf(head) : undefined;
+      if (layout !== undefined) {
+        for (let index = 0; index < layout.length; index += 2)
+          this.#scanCodes({ at: layout[index]!, count: layout[index + 1]! }, estimator);
+        return true;
+      }
       // If the next page is gone, the list now ends before it.
       for (
         let page = pages.page(nextPage) ?? pages.lastPage(head);
         page !== undefined;
         page = pages.pageBefore(page)
       ) {
-        estimator.scan(page, this.#distanceMax, this.#offer);
-        this.#seenCount += this.#isFiltered ? estimator.countIn(page, this.#allowed) : page.count;
+        this.#scanCodes(page, estimator);
         nextPage = page.previous;
         if (this.#field.parts.isStepOver) return nextPage === 0;
       }
       return true;
     };
+  }
+
+  #scanCodes(codes: LoadedCodes, estimator: Estimator): void {
+    estimator.scan(codes, this.#distanceMax, this.#offer);
+    this.#seenCount += this.#isFiltered ? estimator.countIn(codes, this.#allowed) : codes.count;
   }
 
   readonly #offer = (bound: number, document: number): void => {
@@ -315,6 +347,7 @@ export class VectorSearch {
     const distance = this.#distances.to(page, vectors.startOf(document));
     if (distance > this.#distanceMax || this.#bestDocuments.has(document)) return;
     const best = this.#best;
+    if (distance < this.#distanceMax) this.#seenAtHit = this.#seenCount;
     best.push(-distance, document);
     this.#bestDocuments.add(document);
     if (best.size > this.#query.count) this.#bestDocuments.delete(best.pop());

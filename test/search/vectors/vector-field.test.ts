@@ -1,6 +1,7 @@
 /** Vector fields against a model: recall, sweeps, aborted units, changes of the writer, and damage. */
 import { describe, expect, test } from "bun:test";
 import { DAMAGED_FIELD, PartNumber } from "../../../src/search/vectors/field-parts.ts";
+import { extendedCount } from "../../../src/search/vectors/vector-search.ts";
 import { encodeVector } from "../../../src/search/vectors/vector-spec.ts";
 import { LIST_LENGTH_MAX, ModelField, type SearchOptions } from "./model-field.ts";
 
@@ -34,6 +35,14 @@ describe("A search of lists", () => {
     expect(calls).toBeLessThan(250);
     expect(model.callsOf(() => model.search(query, { efRuntime: 100 }))).toBeGreaterThan(calls);
     expect(model.search(query, { count: 0 })).toEqual([]);
+  });
+
+  test("continues after a late hit only in a large field, and within a bound", () => {
+    const counts = (documentCount: number) =>
+      [10, 90, 400].map((seenAtHit) => extendedCount(100, seenAtHit, documentCount));
+    expect(counts(50_000)).toEqual([100, 100, 100]);
+    expect(counts(200_000)).toEqual([100, 200, 200]);
+    expect(counts(5_000_000)).toEqual([100, 450, 600]);
   });
 
   test("looks beyond a long list of equal vectors", () => {
