@@ -65,6 +65,12 @@ describe.each(["HASH", "JSON"])("An index on %s", (index) => {
     expect(await askTwice(`FT.AGGREGATE ${index} * ${stages}`)).toEqual(byRow as unknown[]);
   });
 
+  test("keeps groups apart that share their second value", async () => {
+    const query = `FT.AGGREGATE ${index} @kind:{a}|@n:[200~299]`;
+    const byRow = await ask(`${query} FILTER 1 GROUPBY 2 @n @kind`);
+    expect(await askTwice(`${query} GROUPBY 2 @n @kind`)).toEqual(byRow as unknown[]);
+  });
+
   test.each([
     ["(0~(299", 298],
     ["(-inf~(+inf", 300],
