@@ -336,11 +336,11 @@ const blockBefore = (
 };
 
 /** Returns what is wrong with the blocks' entries. In the constructor, this loop would have all of that compiled (`bench tables`). */
-function faultOfBlocks(
+const faultOfBlocks = (
   offsets: Uint32Array,
   prefixes: Uint32Array,
   blockCount: number,
-): string | undefined {
+): string | undefined => {
   if (offsets[0] !== 0) return "the first block is not at the start of the table";
   for (let i = 0; i < prefixes.length; i++) {
     if (offsets[i]! + BLOCK_TRAILER_BYTES > offsets[i + 1]!) return "block offsets do not ascend";
@@ -349,4 +349,4 @@ function faultOfBlocks(
       return "block prefixes do not ascend";
   }
   return undefined;
-}
+};
