@@ -58,6 +58,8 @@ export const replyFound = ({ store, reply }: CommandContext): void => {
     const found = store.found;
     reply.bulk(found.bytes, found.valueStart, found.valueEnd);
   } else if (store.strings.length <= SYNC_BYTES_MAX) {
+    // The copy would be garbage if the reply then had to wait for memory.
+    reply.expect(store.strings.length);
     reply.bulkOwn(store.strings.copy());
   } else {
     reply.bulkPieces(store.strings.pieces());
