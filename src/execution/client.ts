@@ -152,6 +152,8 @@ export abstract class Client {
   isNoTouch = false;
   /** Set with the promise of a command that waits before it has begun. Nothing refers to its request then. */
   awaitsAdmission = false;
+  /** Set while the command waits in a queue. Returns true if that has moved of late, so that a spill would only cost time. */
+  isQueueMoving: (() => boolean) | undefined = undefined;
   /** Ends the wait of a blocking command (WAIT, BLPOP, DEBUG SLEEP); undefined while none waits. Also called when the client leaves. */
   unblock: ((outcome: UnblockOutcome) => void) | undefined = undefined;
   /** Set by a command that waits for elements, but keeps what it has written. Its reply is dropped. */

@@ -1,5 +1,6 @@
 import { expect, spyOn, test } from "bun:test";
 import { ForwardWindows } from "../../src/routing/backpressure/forward-window.ts";
+import { waitsOutside } from "../../src/server/session/session-spill.ts";
 import { UnitWork } from "../../src/store/units/interrupt.ts";
 import { until } from "../support/dkv-cluster.ts";
 import { PacedClient } from "../support/paced-client.ts";
@@ -67,4 +68,18 @@ test("long writes for a set without a writer fail together, not one after the ot
   cluster.clock.speed = 1;
   cluster.links.modes.clear();
   expect(await clients[2].ask(set)).toEqual(["+OK"]);
+});
+
+test("a write may be spilled only once its window stands still", () => {
+  let nowMs = 5000;
+  const windows = new ForwardWindows({ poolBytes: 200 }, { monotonicMs: () => nowMs });
+  const clients = [100, 100].map((bytes) => ({
+    ...clientOf(bytes),
+    state: "admission",
+    outbox: {},
+  }));
+  for (const client of clients) void windows.enter(client, "a");
+  expect(waitsOutside(clients[1])).toBeFalsy();
+  nowMs += 300;
+  expect(waitsOutside(clients[1])).toBe(true);
 });

@@ -41,6 +41,8 @@ export interface MemoryHolder {
   readonly kind: HolderKind;
   /** Bytes on the disk that it will need in memory again. */
   readonly spilledBytes?: number;
+  /** Whether its command was spilled while it waited for admission. It counts as older than others, which may wait for its place. */
+  readonly wasSpilled?: boolean;
   /** Whether it waits for another node. */
   isAway?: (() => boolean) | undefined;
 }
@@ -308,7 +310,11 @@ export class MemoryAccount {
     return true;
   }
 
-  #add(holder: MemoryHolder, bytes: number, ticket = ++this.#lastTicket): void {
+  #newTicket({ wasSpilled }: MemoryHolder): number {
+    return ++this.#lastTicket + (wasSpilled === true ? Number.MIN_SAFE_INTEGER : 0);
+  }
+
+  #add(holder: MemoryHolder, bytes: number, ticket = this.#newTicket(holder)): void {
     assert(Number.isFinite(bytes), "the bytes for the account are not finite");
     if (holder.heldBytes === 0) this.#tickets.set(holder, ticket);
     holder.heldBytes += bytes;
@@ -323,7 +329,7 @@ export class MemoryAccount {
     onTaken?: () => void,
   ): Promise<void> {
     assert(Number.isFinite(bytes), "the bytes for the account are not finite");
-    const ticket = this.#tickets.get(holder) ?? ++this.#lastTicket;
+    const ticket = this.#tickets.get(holder) ?? this.#newTicket(holder);
     const wait = Promise.withResolvers<void>();
     const claim = { ...wait, holder, ticket, bytes, roomBytes, sinceMs: this.#nowMs, onTaken };
     const queue = this.#queues[holder.kind];

@@ -1,6 +1,6 @@
 /**
  * Bounds the memory of the long writes that one replica set has not answered. Such a write cannot be spilled, since it may have to
- * be sent again, and its owner may be paused. Further ones wait here in order, before they have begun, and can be spilled.
+ * be sent again, and its owner may be paused. Further ones wait here in order, before they have begun, and are spilled if the window stands still.
  */
 import type { Clock } from "../../base/clock.ts";
 import type { MemoryAccount } from "../../base/memory/memory-account.ts";
@@ -8,10 +8,13 @@ import type { RoutedClient } from "../client-routing.ts";
 
 /** Of the account's pool. A single write may be longer. */
 const WINDOW_SHARE = 0.5;
+const STILL_MS = 250;
 const NO_WRITER = "TRYAGAIN The replica set has no writer at the moment";
 
 interface SetWindow {
   bytes: number;
+  /** When a write last entered. */
+  movedMs: number;
   readonly queue: Set<Place>;
 }
 
@@ -41,7 +44,7 @@ export class ForwardWindows {
     // Earlier commands may be deferred until the client reads.
     const [earlier] = client.routing?.lanes.values() ?? [];
     if (earlier !== undefined) return earlier.ended();
-    const window = this.#windows.get(setId) ?? { bytes: 0, queue: new Set() };
+    const window = this.#windows.get(setId) ?? { bytes: 0, movedMs: 0, queue: new Set() };
     const place = {
       ...Promise.withResolvers<void>(),
       window,
@@ -51,9 +54,12 @@ export class ForwardWindows {
     this.#windows.set(setId, window);
     this.#places.set(client, place);
     window.queue.add(place);
+    client.isQueueMoving = () =>
+      window.queue.has(place) && this.#clock.monotonicMs() - window.movedMs < STILL_MS;
     this.#admit(window);
     client.work.atEnd(() => {
       this.#places.delete(client);
+      client.isQueueMoving = undefined;
       const lanes = [...(client.routing?.lanes.values() ?? [])];
       void Promise.all(lanes.map((lane) => lane.ended())).then(() => this.#leave(place));
     });
@@ -84,6 +90,7 @@ export class ForwardWindows {
       if (window.bytes > 0 && window.bytes + place.bytes > bytesMax) return;
       window.queue.delete(place);
       window.bytes += place.bytes;
+      window.movedMs = this.#clock.monotonicMs();
       place.resolve();
     }
   }

@@ -41,8 +41,6 @@ export class SessionMemory {
   spilledTransaction: { spill(): Generator<void>; drop(): void } | undefined = undefined;
   /** The Spiller's reviews at which the current request or transaction has waited outside. */
   idleReviews = 0;
-  /** Whether the current command was spilled while it waited for admission. */
-  wasSpilled = false;
 
   constructor(session: SessionCore) {
     this.#session = session;
@@ -141,13 +139,13 @@ export class SessionMemory {
 
   /** Called when the current request has run or has been queued. Hot. */
   spend(): void {
-    const { request, transaction } = this.#session;
+    const { request, transaction, work } = this.#session;
     if (request.large.length > 0) {
       this.keepLarge(request.large, this.#largeBytes);
       request.reset();
     }
     if (transaction === undefined) this.idleReviews = 0;
-    this.wasSpilled = false;
+    work.wasSpilled = false;
     this.endRequest();
     this.release();
   }

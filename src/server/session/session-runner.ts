@@ -248,7 +248,7 @@ export class SessionRunner {
       session.settle();
       return;
     }
-    if (session.memory.wasSpilled) session.memory.idleReviews = 0;
+    if (session.work.wasSpilled) session.memory.idleReviews = 0;
     if (session.request.count === 0) session.state = "input";
     this.run();
     if (session.routing !== undefined && session.state !== "turn")

@@ -7,7 +7,7 @@ import { SpilledTransaction } from "./spilled-transaction.ts";
 /** Whether the session waits for something that more memory would not bring: its client, admission, or elements. */
 export const waitsOutside = (session: Session): boolean =>
   session.awaitsInput ||
-  session.state === "admission" ||
+  (session.state === "admission" && session.isQueueMoving?.() !== true) ||
   session.outbox.isBlocked ||
   session.isBlocked;
 
@@ -58,7 +58,7 @@ function takeCommandBack(session: Session): boolean {
   spool.unshift(parser.takeBack(true));
   session.request = NO_REQUEST;
   memory.endRequest();
-  memory.wasSpilled = true;
+  work.wasSpilled = true;
   return true;
 }
 

@@ -97,12 +97,12 @@ export class Spiller {
 
   #isDue(session: Session): boolean {
     const { isScarce, isFlooded, waitingCount } = this.#parts.account;
-    const { takenBytes, looseBytes, idleReviews, wasSpilled } = session.memory;
+    const { takenBytes, looseBytes, idleReviews } = session.memory;
     const isAwaited = takenBytes > 0 && waitingCount > 0;
     if (!(isAwaited || (isScarce && looseBytes > 0)) || !waitsOutside(session)) return false;
     if (idleReviews >= IDLE_REVIEWS_MAX) return true;
     // A command that is spilled at every short wait might never run.
-    if (isAwaited) return !wasSpilled && this.#hastyCount > 0;
+    if (isAwaited) return !session.work.wasSpilled && this.#hastyCount > 0;
     return isFlooded && takenBytes === 0;
   }
 

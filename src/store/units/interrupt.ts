@@ -97,6 +97,7 @@ export class UnitWork implements MemoryHolder {
   /** Bytes taken from the account, by results and by requests of the owner. The owner gives them back. */
   heldBytes = 0;
   kind: HolderKind = "client";
+  wasSpilled = false;
   isAway: MemoryHolder["isAway"] = undefined;
   /** The part of heldBytes that an open transaction takes. */
   queuedBytes = 0;

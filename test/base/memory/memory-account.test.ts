@@ -139,3 +139,11 @@ test.each([
     expect(held).toEqual([150, heldBytes, heldBytes]);
   },
 );
+
+test("a command that was spilled gets its memory back before requests that have not begun", () => {
+  const account = new MemoryAccount(LIMIT);
+  const holders = [holderOf(), holderOf(), { ...holderOf(), wasSpilled: true }];
+  for (const holder of holders) void account.take(holder, 300);
+  account.give(holders[0], 300);
+  expect(holders.map(({ heldBytes }) => heldBytes)).toEqual([0, 0, 300]);
+});

@@ -190,7 +190,7 @@ test("a command that was spilled before gets time at its next wait, even in a cr
   await pass(250);
   const fresh = begin(2 * MIB);
   const { session } = clients.open();
-  session.memory.wasSpilled = true;
+  session.work.wasSpilled = true;
   session.onData(Buffer.from(`*1\r\n$${2 * MIB}\r\nv`));
   expect([slow.state, fresh.state, session.state]).toEqual(["upload", "upload", "input"]);
 });
