@@ -47,7 +47,7 @@ const CODE_KEPT_MS = 2000;
 /** Compiled code goes so near to maxmemory, in margins, and then stays for this time. Commands are slower for a second or two. */
 const COMPILED_MARGINS = 0.35;
 const COMPILED_KEPT_MS = 20_000;
-/** The same beside a long request or write, if only the bytes count that are surely still to come. */
+/** The same beside long work or thousands of sessions, if only the bytes count that are surely still to come. */
 const COMPILED_KEPT_MS_MIN = 2000;
 /** Code of this age goes as soon as the log has given all. Much of it is of earlier loads, and compiling needs room itself. */
 const COMPILED_OLD_MS = 120_000;
@@ -187,11 +187,6 @@ export class MemoryKeeper {
     return segmentCountOf(this.#plan.segmentPoolBytes, this.#caches.segments.arenas.segmentBytes);
   }
 
-  /** False for a process that is over its limit anyway, so that small flushes would gain nothing. */
-  get #isNextToLimit(): boolean {
-    return this.#roomBelow(COMPILED_MARGINS) < 0 && this.#roomBelow(0) > 0;
-  }
-
   get #overdrawnBytes(): number {
     const { heldBytes, poolBytes } = this.#parts.account;
     return Math.max(0, heldBytes - poolBytes);
@@ -280,15 +275,19 @@ export class MemoryKeeper {
       segments.isWideLeaving;
     const headroomBytes = this.#roomBelow(FULL_MARGINS);
     const isTight = this.#looksLeft > GROWTH_LOOKS && count === SEGMENTS_MIN;
-    const hasLongWork = comingBytes > account.portionBytes / 2 || segments.isWideLeaving;
-    const lacksRoom = isTight && hasLongWork && comingBytes > headroomBytes;
+    const isPressing = (bytes: number): boolean =>
+      isTight &&
+      bytes > headroomBytes &&
+      (bytes > account.portionBytes / 2 || segments.isWideLeaving);
     // All clients would wait for a slow one that cannot be spilled. A spill asks for room for both its input and its reservation.
-    account.isPoolClosed = lacksRoom && account.canSpill(2 * account.heldBytes);
-    if (lacksRoom || (isTight && this.#isNextToLimit)) segments.vacate();
+    account.isPoolClosed = isPressing(comingBytes) && account.canSpill(2 * account.heldBytes);
+    const isPressed = isPressing(keptFreeBytes);
+    if (isPressed) segments.vacate();
     account.isExhausted = !hasMore && headroomBytes < 0;
     this.#limitTables(hasMore ? 0 : -headroomBytes);
     account.setHeadroom(hasMore ? headroomBytes : Number.POSITIVE_INFINITY, isTight);
-    if (!hasMore && this.#roomBelow(LOG_MARGINS) < comingBytes) this.#dropCompiled(comingBytes);
+    if (!hasMore && this.#roomBelow(LOG_MARGINS) < comingBytes)
+      this.#dropCompiled(comingBytes, isPressed);
   }
 
   /** Has filters and indexes give up `lackingBytes` if that lack lasts. Without a lack they get their share, in steps if it is lower. */
@@ -302,11 +301,11 @@ export class MemoryKeeper {
       tables.limit(Math.max(ownBytes * TABLES_KEPT_SHARE, tables.bytes - lackingBytes));
   }
 
-  #dropCompiled(comingBytes: number): void {
+  #dropCompiled(comingBytes: number, isPressed: boolean): void {
     const { account, clock, processMemory } = this.#parts;
     const roomBytes = this.#roomBelow(COMPILED_MARGINS);
     let keptMs = roomBytes < comingBytes ? COMPILED_KEPT_MS : COMPILED_OLD_MS;
-    if (account.isPoolClosed && roomBytes < comingBytes - account.heldBytes)
+    if (isPressed && roomBytes < Math.max(0, comingBytes - account.heldBytes))
       keptMs = COMPILED_KEPT_MS_MIN;
     if (clock.monotonicMs() - this.#compiledDroppedMs < keptMs) return;
     this.#compiledDroppedMs = clock.monotonicMs();

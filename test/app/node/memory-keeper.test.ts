@@ -356,9 +356,11 @@ test("thousands of sessions get room before they begin to wait", async () => {
   await using kept = await keptProcess(256);
   await kept.look(20, 205);
   expect(kept.account.isTight).toBe(false);
+  using vacate = spyOn(kept.store.caches.segments, "vacate");
   kept.account.sessionCount = 9000;
   await kept.look(20, 205);
-  expect(kept.account.isTight).toBe(true);
+  expect([kept.account.isTight, kept.account.isPoolClosed]).toEqual([true, false]);
+  expect(vacate).toHaveBeenCalled();
 });
 
 test("a full process frees its spare buffers", async () => {
