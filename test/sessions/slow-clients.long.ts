@@ -110,6 +110,8 @@ async function runRound(seed, { port, tls, ports, pausedPort = ports[0] }) {
 
 async function alone(flags, more = {}) {
   const dkv = await ManagedDkv.start([...FLAGS, ...flags]);
+  // The first port takes connections before the others do, but answers only after them.
+  (await PacedClient.open(dkv.port)).vanish();
   return { port: dkv.port, ports: [dkv.port], stop: () => dkv.dispose(), ...more };
 }
 
