@@ -30,6 +30,7 @@ import {
   copyBytes,
   copyFewBytes,
   equalBytes,
+  putWord,
   uint48At,
   wordAt,
 } from "../../base/bytes/bytes.ts";
@@ -103,14 +104,6 @@ const writeBody = (record: RecordView, bytes: Uint8Array, offset: number): numbe
   }
   copyFewBytes(record.bytes, record.valueStart, record.valueEnd, bytes, at);
   return at + record.valueEnd - record.valueStart;
-};
-
-/** A DataView for each block costs more (`bench tables`). */
-const putWord = (bytes: Uint8Array, at: number, word: number): void => {
-  bytes[at] = word;
-  bytes[at + 1] = word >>> 8;
-  bytes[at + 2] = word >>> 16;
-  bytes[at + 3] = word >>> 24;
 };
 
 /** Gathers the records of one block, then writes its payload. Reused for all blocks of a table. */
