@@ -30,6 +30,7 @@ import {
   words,
   yesNo,
 } from "./kinds.ts";
+import { SCORER_NAMES } from "./redis-directives.ts";
 import { TLS } from "./tls-directives.ts";
 
 const KIB = 1024;
@@ -263,23 +264,10 @@ const CLIENTS = {
     default: "7.0",
     help: "The release of Redis that this node reports, and whose replies it gives where the two differ. All commands and options work with both. Give all nodes of a cluster the same.",
   }),
-  "search-default-scorer": settable(
-    "clients",
-    choice(
-      "bm25std",
-      "bm25std.norm",
-      "bm25std.tanh",
-      "bm25",
-      "tfidf",
-      "tfidf.docnorm",
-      "dismax",
-      "docscore",
-    ),
-    {
-      default: "bm25std",
-      help: "The SCORER of a search that names none. Redis 8 has bm25std, and Redis Stack 7 tfidf. Give all nodes of a cluster the same.",
-    },
-  ),
+  "search-default-scorer": settable("clients", choice(...SCORER_NAMES), {
+    default: "bm25std",
+    help: "The SCORER of a search that names none. Redis 8 has bm25std, and Redis Stack 7 tfidf. Give all nodes of a cluster the same.",
+  }),
   "busy-reply-threshold": settable("clients", integer(UNBOUNDED), {
     default: "5000",
     help: "Milliseconds that a script may run before other clients get BUSY; 0: never. Also called lua-time-limit.",

@@ -317,12 +317,25 @@ const otherReleases = new Set(pairs(OF_OTHER_RELEASES).map(([name]) => name));
  * a missing one gets an error. Any other module might check passwords or filter commands, and is refused.
  */
 const BUNDLED_MODULE = /(^|\/)(redisbloom|redisearch|rejson|redistimeseries)\.so$/;
-const OF_BUNDLED_MODULE = /^(bf|cf|search(?!-default-scorer$)|ts)-/;
+const OF_BUNDLED_MODULE = /^(bf|cf|search|ts)-/;
+/** With these values search-default-scorer takes effect. With others it is like any directive of the modules. */
+export const SCORER_NAMES = [
+  "bm25std",
+  "bm25std.norm",
+  "bm25std.tanh",
+  "bm25",
+  "tfidf",
+  "tfidf.docnorm",
+  "dismax",
+  "docscore",
+];
 
 /** Whether the line is for another release than Redis 7.0, and has no effect here. */
 export function isOfOtherRelease(name: string, args: readonly string[]): boolean {
   const lower = name.toLowerCase();
   if (lower === "loadmodule") return BUNDLED_MODULE.test(args[0] ?? "");
+  if (lower === "search-default-scorer")
+    return !SCORER_NAMES.includes(args.join(" ").toLowerCase());
   return otherReleases.has(lower) || OF_BUNDLED_MODULE.test(lower);
 }
 

@@ -73,6 +73,12 @@ test("search-default-scorer takes effect", () => {
   expect(config.get("search-default-scorer")).toBe("tfidf");
 });
 
+test("a default scorer that dkv lacks has no effect, and does not end the start", () => {
+  const config = load("--search-default-scorer", "HAMMING");
+  expect(config.get("search-default-scorer")).toBe("bm25std");
+  expect(config.warnings.join()).toContain("search-default-scorer");
+});
+
 test("the modules that come with Redis 8 and their directives have no effect, and other modules end the start", () => {
   const lines = ["loadmodule /lib/redisearch.so TIMEOUT 5", "search-timeout 5", "bf-error-rate 1"];
   expect(load(writeFile(...lines), "--loadmodule", "rejson.so").warnings).toEqual([
