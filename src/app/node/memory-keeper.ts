@@ -42,10 +42,12 @@ const FULL_MARGINS = 0.6;
 /** Looks after giving way before anything grows again, and between two steps of growth. */
 const CALM_LOOKS = 50;
 const GROWTH_LOOKS = 5;
-/** The code that is in use returns by some hundred page faults. */
+/** The distance from maxmemory, in margins, within which code gives way more often. */
+const NEAR_MARGINS = 0.35;
+/** The time between two releases of machine code, and the same near maxmemory. What is in use returns by some hundred page faults. */
 const CODE_KEPT_MS = 2000;
-/** Compiled code goes so near to maxmemory, in margins, and then stays for this time. Commands are slower for a second or two. */
-const COMPILED_MARGINS = 0.35;
+const CODE_KEPT_MS_MIN = 20;
+/** The time for which compiled code stays near maxmemory. After a drop, commands are slower for a second or two. */
 const COMPILED_KEPT_MS = 20_000;
 /** The same beside long work or thousands of sessions, if only the bytes count that are surely still to come. */
 const COMPILED_KEPT_MS_MIN = 2000;
@@ -93,7 +95,7 @@ export class MemoryKeeper {
   /** The remaining steps that fit the memtable's index to a new maxmemory. */
   #indexSteps: Iterator<void> | undefined = undefined;
   #exhaustedLooks = 0;
-  #codeKeptUntilMs = 0;
+  #codeReleasedMs = Number.NEGATIVE_INFINITY;
   #compiledDroppedMs = Number.NEGATIVE_INFINITY;
   /** Each wide segment gets one try. */
   #maySwap = false;
@@ -233,7 +235,19 @@ export class MemoryKeeper {
     if (segments.growingWide !== undefined) this.#swap(segments.growingWide);
     this.onBusy?.(false);
     const cachedBytes = segments.writtenBytes + blocks.slabBytes + images.slabBytes;
-    this.#guard.look(cachedBytes + this.#overdrawnBytes);
+    const swappedBytes = segments.growingWide?.swap === undefined ? 0 : segments.writtenBytes;
+    this.#guard.look(cachedBytes - swappedBytes + this.#overdrawnBytes);
+    this.#measure();
+    // A process that is far above its limit would pay for ever, and gain nothing.
+    if (this.#roomBelow(NEAR_MARGINS) < 0 && this.#roomBelow(-NEAR_MARGINS) > 0)
+      this.#releaseCode(CODE_KEPT_MS_MIN);
+  }
+
+  #releaseCode(keptMs: number): void {
+    const { clock, processMemory } = this.#parts;
+    if (clock.monotonicMs() - this.#codeReleasedMs < keptMs) return;
+    this.#codeReleasedMs = clock.monotonicMs();
+    processMemory.releaseCode?.();
   }
 
   /** The file is made only if the disk then still has room for the log and the tables of the write. */
@@ -259,7 +273,6 @@ export class MemoryKeeper {
     }
     if (this.#indexSteps?.next().done === false) this.wake();
     this.#collect();
-    this.#measure();
     // The bytes of an overdraft may not be resident yet. The margin has room for those of the pool.
     const swappedBytes = segments.growingWide?.swap?.byteLength ?? 0;
     const comingBytes = Math.max(this.#overdrawnBytes + account.lackedBytes, swappedBytes);
@@ -303,7 +316,7 @@ export class MemoryKeeper {
 
   #dropCompiled(comingBytes: number, isPressed: boolean): void {
     const { account, clock, processMemory } = this.#parts;
-    const roomBytes = this.#roomBelow(COMPILED_MARGINS);
+    const roomBytes = this.#roomBelow(NEAR_MARGINS);
     let keptMs = roomBytes < comingBytes ? COMPILED_KEPT_MS : COMPILED_OLD_MS;
     if (isPressed && roomBytes < Math.max(0, comingBytes - account.heldBytes))
       keptMs = COMPILED_KEPT_MS_MIN;
@@ -336,11 +349,9 @@ export class MemoryKeeper {
     images.shrinkTo(images.capacityBytes);
     const fewer = Math.ceil(restBytes / segmentBytes) - Math.max(0, excessCount);
     if (fewer > 0) segments.resize(Math.max(SEGMENTS_MIN, count - fewer));
-    const { clock, processMemory } = this.#parts;
-    if (restBytes > 0 && count === SEGMENTS_MIN) freeSpares();
-    if (restBytes <= 0 || clock.monotonicMs() < this.#codeKeptUntilMs) return;
-    this.#codeKeptUntilMs = clock.monotonicMs() + CODE_KEPT_MS;
-    processMemory.releaseCode?.();
+    if (restBytes <= 0) return;
+    if (count === SEGMENTS_MIN) freeSpares();
+    this.#releaseCode(CODE_KEPT_MS);
   }
 
   #grow(comingBytes: number): void {

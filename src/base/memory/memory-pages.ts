@@ -39,17 +39,21 @@ export function releasePages(bytes: Uint8Array): void {
   library.madvise(first, Math.floor(end / pageBytes) * pageBytes - first, MADV_DONTNEED);
 }
 
-/** Hands the runtime's machine code back to the page cache. A quarter of it has run only at the start, and does not return. */
+let code: PageRange[] = [];
+
+/** Hands the runtime's machine code and constants back to the page cache. A quarter of it has run only at the start, and does not return. */
 export function releaseCode(): void {
   if (process.platform !== "linux") return;
   library ??= load();
-  for (const { start, end } of codeRanges()) library.madvise(start, end - start, MADV_DONTNEED);
+  if (code.length === 0) code = codeRanges();
+  for (const { start, end } of code) library.madvise(start, end - start, MADV_DONTNEED);
 }
 
+/** Of the read-only mappings only the file's first is unchanged: the loader has written addresses into the others. */
 function codeRanges(): PageRange[] {
   try {
     const lines = readFileSync("/proc/self/maps", "utf8").matchAll(
-      /^(\w+)-(\w+) r-xp [^/\n]*(.*)/gm,
+      /^(\w+)-(\w+) (?:r-xp|r--p 0+) [^/\n]*(.*)/gm,
     );
     return [...lines]
       .filter(([, , , path]) => path === process.execPath)

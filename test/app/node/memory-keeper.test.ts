@@ -302,10 +302,15 @@ test("the log gives way to the memory of a child process", async () => {
   expect(kept.store.caches.segments.arenas.count).toBe(3);
 });
 
-test("a full process releases the runtime's machine code, once in two seconds", async () => {
+test.each([
+  [180, 0],
+  [230, 2],
+  [245, 150],
+  [300, 2],
+])("a process of %d MiB releases machine code %d times in three seconds", async (mib, count) => {
   await using kept = await keptProcess(256);
-  await kept.look(300, 240);
-  expect(kept.processMemory.releaseCode).toHaveBeenCalledTimes(2);
+  await kept.look(300, mib);
+  expect(kept.processMemory.releaseCode).toHaveBeenCalledTimes(count);
 });
 
 test("a long request closes the pool of a full process and empties its log, until the request ends", async () => {
