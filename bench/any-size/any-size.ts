@@ -46,6 +46,8 @@ const WAIT_MS_MAX = 50;
 const BATCH = 1000;
 /** The largest set is the union of sets of this size: that is faster than adding all its members. */
 const PART_MEMBERS = 10_000;
+/** A job that trims by age removes so much of a sorted set. */
+const TRIMMED_SHARE = 0.07;
 const ITEM_BYTES = 1000;
 const PIPELINE = 64;
 const COLD_READS = 20_480;
@@ -115,6 +117,17 @@ class Run {
       ...Array.from({ length: BATCH }, (_, at) => element(batch * BATCH + at)).flat(),
     ];
     return this.repeat(`${command}: ${count} elements`, count / BATCH, wordsOf, ":");
+  }
+
+  /** Sends `count` requests in pipelines. Each has to answer 1. */
+  pipelined(what: string, count: number, wordsOf: (index: number) => string[]): Promise<void> {
+    return this.#measure(`${what} × ${count}`, false, async () => {
+      for (let first = 0; first < count; first += BATCH) {
+        const length = Math.min(BATCH, count - first);
+        const requests = Array.from({ length }, (_, at) => encodeWords(wordsOf(first + at)));
+        await this.#client.ask(Buffer.concat(requests), ":1");
+      }
+    });
   }
 
   async command(line: string, expected: string, ...more: Buffer[]): Promise<Buffer[]> {
@@ -189,6 +202,10 @@ async function commands(run: Run, { members: all }: AnySizeOptions): Promise<voi
     [`ZREMRANGEBYRANK z ${half} -1`]: `:${half}`,
   };
   for (const [line, reply] of Object.entries(expected)) await run.command(line, `${reply}\r\n`);
+  const old = Math.floor(all * TRIMMED_SHARE);
+  const trim = ["ZREMRANGEBYSCORE", "range", "-inf", `(${old}`];
+  await run.repeat(trim.join(" "), 1, () => trim, `:${old}`);
+  await run.pipelined("ZREM range", old, (index) => ["ZREM", "range", member(old + index)]);
   const dumped = repliesOf(await run.command("DUMP h", "$"));
   await run.command("RESTORE restored 0", "+OK", dumped.subarray(dumped.indexOf("\n") + 1, -2));
   await run.command("DEL h", ":1");

@@ -2,7 +2,9 @@
 
 import { CommandError } from "../../base/reply-errors.ts";
 import { integerArgument, isWord, SYNTAX_ERROR } from "../../execution/arguments.ts";
+import { inSteps } from "../../execution/command-steps.ts";
 import type { CommandContext, Handler, Handlers } from "../../execution/handler.ts";
+import { LONG_ELEMENTS } from "../../store/jobs/jobs.ts";
 import { EncodingFlag } from "../../store/types/collections/page.ts";
 import type { SortedSet } from "../../store/types/collections/sorted-set.ts";
 import {
@@ -138,7 +140,32 @@ export const addMembers = (
   else replyScore(context, last);
 };
 
+const NO_OPTIONS: AddOptions = {
+  nx: false,
+  xx: false,
+  gt: false,
+  lt: false,
+  ch: false,
+  incr: false,
+};
+const INCREMENT: AddOptions = { ...NO_OPTIONS, incr: true };
+const onlyMember = [3];
+const onlyScore = [0.5];
+
+/** Adds argument 3 with the score at argument 2, without garbage. Returns false if that is no score. */
+const addOne = (context: CommandContext, options: AddOptions): boolean => {
+  const score = doubleArgument(context, 2);
+  if (score === undefined) return false;
+  onlyScore[0] = score;
+  addMembers(context, options, onlyMember, onlyScore);
+  return true;
+};
+
 const zadd = (context: CommandContext): void => {
+  if (context.request.count > 4 || !addOne(context, NO_OPTIONS)) addSeveral(context);
+};
+
+const addSeveral = (context: CommandContext): void => {
   const { request, reply } = context;
   const { options, first } = addOptions(context);
   const words = request.count - first;
@@ -161,13 +188,7 @@ const zadd = (context: CommandContext): void => {
 };
 
 const zincrby = (context: CommandContext): void => {
-  const score = doubleArgument(context, 2);
-  if (score === undefined) {
-    context.reply.error(NOT_A_FLOAT);
-    return;
-  }
-  const options = { nx: false, xx: false, gt: false, lt: false, ch: false, incr: true };
-  addMembers(context, options, [3], [score]);
+  if (!addOne(context, INCREMENT)) context.reply.error(NOT_A_FLOAT);
 };
 
 const zrem = (context: CommandContext): void => {
@@ -258,18 +279,19 @@ const count =
     if (found !== undefined) context.reply.integer(found.to - found.from);
   };
 
-const removeRange =
-  (kind: RangeKind): Handler =>
-  (context) => {
+const removeRange = (kind: RangeKind): Handler =>
+  inSteps((context) => {
     const found = openRange(context, kind, sortedSetOf);
-    if (found === undefined) return;
+    if (found === undefined) return undefined;
     const { set, from, to } = found;
-    if (from < to && !removeMany(context, set.count, from, to)) {
+    if (to - from >= LONG_ELEMENTS) return removeMany(context, set.count, found);
+    if (from < to) {
       set.remove(from, to - from);
       set.save();
     }
     context.reply.integer(to - from);
-  };
+    return undefined;
+  });
 
 const range =
   (form: RangeForm): Handler =>

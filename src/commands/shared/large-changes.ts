@@ -10,6 +10,7 @@ import { JobElement, Relay } from "../../store/jobs/element.ts";
 import { bothOutlets, type Job, type Steps } from "../../store/jobs/job.ts";
 import { LONG_ELEMENTS } from "../../store/jobs/jobs.ts";
 import { PageContent } from "../../store/types/collections/page.ts";
+import { reselect } from "./collection-arguments.ts";
 import {
   type IndexRange,
   type JobSource,
@@ -23,8 +24,11 @@ import { keyAt, LongReply, runJob } from "./long-replies.ts";
 import { replyScore } from "./scores.ts";
 
 const CONTENTS = [PageContent.SET, PageContent.SORTED_SET, PageContent.LIST];
-/** Elements that one unit removes where they lie: other clients wait meanwhile. */
+/** Elements that one unit removes where they lie, at once and in steps. Other clients' commands on data wait meanwhile. */
 const REMOVED_MAX = 65_536;
+const REMOVED_IN_STEPS_MAX = 262_144;
+/** Each may need a block from the disk. */
+const STEP_MEMBERS = 64;
 /** The removal of a member writes about this much besides a few members: a hashed page's record and its share of a leaf. */
 const REMOVAL_BYTES = 512;
 /** Share of a unit's limit that the estimate of a removal may take. */
@@ -62,6 +66,7 @@ function rebuiltSource(
   context: CommandContext,
   index: number,
   removed: number,
+  removedMax = REMOVED_MAX,
 ): JobSource | undefined {
   if (removed < LONG_ELEMENTS) return undefined;
   const { jobs, unitBytesMax } = context.store;
@@ -70,7 +75,7 @@ function rebuiltSource(
   if (source.count - removed <= (isList ? LONG_ELEMENTS : removed)) return source;
   const setBytes = Math.min(source.size, 2 * sizeOf(source, removed)) * ELEMENT_BYTES;
   const writtenBytes = isList ? 0 : setBytes + removed * REMOVAL_BYTES;
-  const isTooMuch = removed > REMOVED_MAX || writtenBytes > unitBytesMax * REMOVAL_SHARE;
+  const isTooMuch = removed > removedMax || writtenBytes > unitBytesMax * REMOVAL_SHARE;
   return isTooMuch && jobs.canTakeTurns ? source : undefined;
 }
 
@@ -78,8 +83,13 @@ function rebuiltSource(
  * Reduces the list or sorted set at argument 1, which has `count` elements, to the ranges `kept`. Returns false, and does nothing,
  * if the caller should remove the others where they lie.
  */
-export function keepOnly(context: CommandContext, count: number, kept: readonly IndexRange[]) {
-  const source = rebuiltSource(context, 1, count - lengthOf(kept));
+export function keepOnly(
+  context: CommandContext,
+  count: number,
+  kept: readonly IndexRange[],
+  removedMax?: number,
+) {
+  const source = rebuiltSource(context, 1, count - lengthOf(kept), removedMax);
   if (source === undefined) return false;
   const plan = { ...planOfRanges(context, source, kept), partsBefore: Infinity };
   runJob(context, plan).save(source.expiry);
@@ -160,11 +170,25 @@ export function popVeryManyAtRandom(context: CommandContext, count: number, rand
   return true;
 }
 
-/** As keepOnly(), for all elements but those of [from, to). */
-export function removeMany(context: CommandContext, count: number, from: number, to: number) {
-  if (to - from < LONG_ELEMENTS) return false;
-  return keepOnly(context, count, [
+/** Removes ranks of the sorted set at argument 1, which has `count` members, and replies their number. */
+export function* removeMany(
+  context: CommandContext,
+  count: number,
+  { from, to }: IndexRange,
+): Steps {
+  const { collections } = context.store;
+  const kept = [
     { from: 0, to: from },
     { from: to, to: count },
-  ]);
+  ];
+  const isRebuilt = keepOnly(context, count, kept, REMOVED_IN_STEPS_MAX);
+  for (let left = isRebuilt ? 0 : to - from; left > 0; left -= STEP_MEMBERS) {
+    collections.release();
+    reselect(context, 1);
+    const set = collections.sortedSet();
+    set.remove(from, Math.min(left, STEP_MEMBERS));
+    set.save();
+    yield;
+  }
+  context.reply.integer(to - from);
 }

@@ -515,16 +515,24 @@ export class OrderedPages {
   /** Removes `count` elements from this rank on. REQUIRES: they lie in one page. */
   remove(rank: number, count = 1): void {
     this.#locate(rank);
-    this.#removeHere(count);
+    this.removeHere(count);
+  }
+
+  /** As at(), before removeHere(). The page stays valid while pages outside of the tree are read and changed. */
+  changeAt(rank: number): PagePlace {
+    const place = this.at(rank);
+    place.page = this.#change(this.#leaf);
+    return place;
   }
 
   /** Removes key[start, end). REQUIRES: it is there. */
   removeKey(key: Uint8Array, start: number, end: number): void {
     this.#seek(key, start, end);
-    this.#removeHere(1);
+    this.removeHere(1);
   }
 
-  #removeHere(count: number): void {
+  /** Removes `count` elements where the last descent has ended. */
+  removeHere(count: number): void {
     const page = this.#change(this.#leaf);
     page.remove(this.#index, count);
     this.#adjust(-count);

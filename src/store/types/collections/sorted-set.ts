@@ -4,7 +4,7 @@
  * member.
  *
  * The hashed page owns the string of a long member. From format 3 on, the leaf shares it: it has the same reference, the score, and
- * the first HELD_BYTES of the member. Both forms mix in one set. So the hashed page is written first, and loses the member last.
+ * the first HELD_BYTES of the member. Both forms mix in one set. So the hashed page is written first, and a removal compares no keys.
  *
  * Hot: allocates nothing unless a member is long.
  */
@@ -289,15 +289,23 @@ export class SortedSet extends NamedCollection {
       this.page.remove(rank, count);
       return;
     }
-    for (let i = 0; i < count; i++) {
-      const referenceAt = this.#showHeld(rank);
-      const member = referenceAt < 0 ? key : this.strings.read(this.bytes, referenceAt);
-      const length = referenceAt < 0 ? this.to - this.from : member.length;
-      if (referenceAt < 0) copyFewBytes(this.bytes, this.from, this.to, key, 0);
-      this.#ordered.remove(rank);
-      this.hashed.select(member, 0, length);
-      this.hashed.remove();
+    for (let left = count; left > 0; ) {
+      const { page, index } = this.#ordered.changeAt(rank);
+      const taken = Math.min(left, page.count - index);
+      for (let i = 0; i < taken; i++) this.#removeName(page, page.bodyAt(index + i));
+      this.#ordered.removeHere(taken);
+      left -= taken;
     }
     this.root.count = this.hashed.count;
+  }
+
+  /** Removes the member of the key at offset `at` of a leaf from its hashed page. */
+  #removeName(leaf: Page, at: number): void {
+    const end = leaf.readString(at);
+    if (isCutAt(leaf.bytes, at)) {
+      const member = this.strings.read(leaf.bytes, at + MARK_BYTES);
+      this.hashed.select(member, 0, member.length);
+    } else this.hashed.select(leaf.bytes, leaf.from + SCORE_BYTES, end);
+    this.hashed.remove();
   }
 }

@@ -1,0 +1,95 @@
+/** Removals of thousands of members from a sorted set. The unit pauses after every step. */
+import { afterAll, beforeAll, beforeEach, expect, spyOn, test } from "bun:test";
+import { HeldUnit } from "../../../src/execution/held-unit.ts";
+import { Jobs } from "../../../src/store/jobs/jobs.ts";
+import { imageOf, StartingNode } from "../../migration/load/starting-node.ts";
+import { askValue, nextValue, RawConnection } from "../../support/raw-connection.ts";
+
+const COUNT = 10_000;
+const BATCH = 500;
+const node = new StartingNode(imageOf({}), ["--notify-keyspace-events", "Ez"]);
+let client: RawConnection;
+const ask = (line, ...more) => askValue(client, ...line.split(" "), ...more);
+const member = (rank) => `m${rank}`.padEnd(rank % 499 === 0 ? 700 : 0, ".");
+const ranks = (from, to) => Array.from({ length: to - from }, (_, at) => from + at);
+
+async function fill(key, count) {
+  for (let from = 0; from < count; from += BATCH)
+    await ask(`ZADD ${key}`, ...ranks(from, from + BATCH).flatMap((at) => [`${at}`, member(at)]));
+}
+
+/** Makes each look at the clock take a millisecond. */
+function hurry() {
+  const monotonicMs = node.clock.monotonicMs.bind(node.clock);
+  const pauses = spyOn(HeldUnit.prototype, "pause");
+  let skippedMs = 0;
+  let stepMs = 1;
+  node.clock.monotonicMs = () => {
+    skippedMs += stepMs;
+    return monotonicMs() + skippedMs;
+  };
+  return {
+    pauses: pauses.mock.calls,
+    [Symbol.dispose]() {
+      stepMs = 0;
+      pauses.mockRestore();
+    },
+  };
+}
+
+beforeAll(async () => {
+  Object.assign(node.parts.plan, { unitBytesMax: 64 << 20 });
+  await node.start();
+  client = await RawConnection.open(node.port);
+  await fill("all", COUNT);
+});
+beforeEach(() => ask("COPY all z REPLACE"));
+afterAll(async () => {
+  client.close();
+  await node.stop();
+});
+
+test.each([
+  "ZREMRANGEBYSCORE z 100 (4300",
+  "MULTI; SET other 1; ZREMRANGEBYRANK z 100 4299; EXEC",
+  "EVAL return{redis.call('ZREMRANGEBYRANK','z',100,4299)} 0",
+])("%s pauses, and has one reply and one event", async (lines) => {
+  const listener = await RawConnection.open(node.port);
+  await askValue(listener, "PSUBSCRIBE", "*");
+  const replies = [];
+  {
+    using hurried = hurry();
+    for (const line of lines.split("; ")) replies.push(await ask(line));
+    expect(hurried.pauses.length).toBeGreaterThan(10);
+  }
+  expect(replies.flat().at(-1)).toBe(4200);
+  expect(await ask("ZRANGE z 0 -1")).toEqual([...ranks(0, 100), ...ranks(4300, COUNT)].map(member));
+  const scores = await ask("ZMSCORE z", ...[99, 100, 499, 4299, 4300].map(member));
+  expect(scores).toEqual(["99", null, null, null, "4300"]);
+  await ask("PUBLISH end end");
+  expect([await nextValue(listener), await nextValue(listener)].map((each) => each[3])).toEqual([
+    "z",
+    "end",
+  ]);
+  listener.close();
+});
+
+test("another client sees all of a range or none of it", async () => {
+  const other = await RawConnection.open(node.port);
+  using _ = hurry();
+  const removal = ask("ZREMRANGEBYRANK z 0 4199");
+  let count = COUNT;
+  while (count === COUNT) count = await askValue(other, "ZCARD", "z");
+  expect([count, await removal]).toEqual([COUNT - 4200, 4200]);
+  other.close();
+});
+
+test("a set is built again only if most of it goes", async () => {
+  await fill("large", 141_000);
+  using jobs = spyOn(Jobs.prototype, "steps");
+  expect(await ask("ZREMRANGEBYSCORE large -inf (70000")).toBe(70_000);
+  expect(jobs).not.toHaveBeenCalled();
+  expect(await ask("ZREMRANGEBYRANK large 1 -2")).toBe(70_998);
+  expect(jobs).toHaveBeenCalled();
+  expect(await ask("ZRANGE large 0 -1")).toEqual([70_000, 140_999].map(member));
+}, 60_000);
