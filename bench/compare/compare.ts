@@ -23,13 +23,16 @@ import {
   sizeOf,
   words,
 } from "../command.ts";
+import { measureCpu } from "../cpu/cpu.ts";
 import {
   type ContenderOptions,
+  checkoutKind,
   type FsyncPolicy,
   multiplexedKind,
   Progress,
   peerKinds,
   requireProgram,
+  type ServerKind,
   type ServerProcess,
   SetupError,
   targetKind,
@@ -67,6 +70,8 @@ interface CompareOptions extends ContenderOptions {
   fsyncs: readonly FsyncPolicy[];
   keyspace: number;
   generatorThreads: number;
+  /** Another checkout of dkv, which takes the place of the peers. */
+  before: string | undefined;
 }
 
 interface Run {
@@ -79,11 +84,15 @@ interface Run {
   seed: number;
 }
 
+function peersOf({ before, peer }: CompareOptions): ServerKind[] {
+  if (before !== undefined) return [checkoutKind("before", before)];
+  return peer === "epoll" ? [multiplexedKind("epoll")] : peerKinds(peer);
+}
+
 /** Runs everything, prints, saves; returns how many budgets were missed. */
 async function compare(options: CompareOptions): Promise<number> {
   const generator = requireProgram("redis-benchmark", "redis-tools");
-  const peers = options.peer === "epoll" ? [multiplexedKind("epoll")] : peerKinds(options.peer);
-  const kinds = { target: targetKind(options.target), peers };
+  const kinds = { target: targetKind(options.target), peers: peersOf(options) };
   const run: Run = {
     options,
     kinds,
@@ -270,21 +279,60 @@ const COMPARE_SIZES = {
 };
 
 interface CompareFlags extends CommonFlags {
-  only: string[];
+  only?: string[];
   pipeline?: number[];
   valueSize?: number[];
   fsync: string[];
   rounds?: number;
   seconds?: number;
   keyspace?: number;
+  before?: string;
   generatorThreads: number;
+}
+
+function compareStrings(flags: CompareFlags): Promise<number> {
+  const size = COMPARE_SIZES[sizeOf(flags)];
+  return compare({
+    ...commonOptions(flags),
+    workloads: flags.only ?? CANONICAL_WORKLOADS,
+    before: flags.before,
+    pipelines: flags.pipeline ?? size.pipelines,
+    valueSizes: flags.valueSize ?? size.valueSizes,
+    fsyncs: flags.fsync as FsyncPolicy[],
+    rounds: flags.rounds ?? size.rounds,
+    seconds: flags.seconds ?? size.seconds,
+    keyspace: flags.keyspace ?? size.keyspace,
+    generatorThreads: flags.generatorThreads,
+  });
+}
+
+const HEADLINE_STRINGS = { only: ["set", "get"], pipeline: [1, 16], rounds: 5, seconds: 0.4 };
+const HEADLINE_CELLS = [
+  ...["tables:get", "small:hset", "small:lpush", "small:zadd", "small:xadd"],
+  ...["large:hset", "large:zadd", "large:zpopmin"],
+];
+
+/** Measures strings as usual, and then collections as `cpu` does. `--only` leaves those out. */
+async function compareHeadlines(flags: CompareFlags): Promise<number> {
+  const given = {
+    ...(flags.smoke ? {} : HEADLINE_STRINGS),
+    ...flags,
+    peer: "none",
+    quick: true as const,
+  };
+  await compareStrings(given);
+  if (flags.only !== undefined) return 0;
+  const out = flags.out === undefined ? {} : { out: flags.out.replace(/(\.json)?$/, ".cpu.json") };
+  return await measureCpu({ ...given, ...out, only: HEADLINE_CELLS });
 }
 
 export const compareCommand = benchmarkCommand("compare")
   .description("SET, GET, INCR, MSET and a mix against redis-server (the default)")
-  .option("--only <workloads>", "of set,get,incr,mset,mixed", words(CANONICAL_WORKLOADS), [
-    ...CANONICAL_WORKLOADS,
-  ])
+  .option("--only <workloads>", "of set,get,incr,mset,mixed", words(CANONICAL_WORKLOADS))
+  .option(
+    "--before <checkout>",
+    "compare the headline cells with dkv of this checkout, in under ten minutes",
+  )
   .option("--pipeline <depths>", "commands in flight on a connection, e.g. 1,16,64", counts)
   .option("--value-size <bytes>", "value sizes, e.g. 64,1024", counts)
   .option("--fsync <policies>", "of everysec,always", words(FSYNC_POLICIES), [...FSYNC_POLICIES])
@@ -298,18 +346,7 @@ export const compareCommand = benchmarkCommand("compare")
     1,
   )
   .action(
-    exitAfter((flags: CompareFlags) => {
-      const size = COMPARE_SIZES[sizeOf(flags)];
-      return compare({
-        ...commonOptions(flags),
-        workloads: flags.only,
-        pipelines: flags.pipeline ?? size.pipelines,
-        valueSizes: flags.valueSize ?? size.valueSizes,
-        fsyncs: flags.fsync as FsyncPolicy[],
-        rounds: flags.rounds ?? size.rounds,
-        seconds: flags.seconds ?? size.seconds,
-        keyspace: flags.keyspace ?? size.keyspace,
-        generatorThreads: flags.generatorThreads,
-      });
-    }),
+    exitAfter((flags: CompareFlags) =>
+      flags.before === undefined ? compareStrings(flags) : compareHeadlines(flags),
+    ),
   );

@@ -221,6 +221,23 @@ interface CpuFlags extends CommonFlags {
   ballast?: string;
 }
 
+/** Returns how many budgets were missed. */
+export function measureCpu(flags: CpuFlags): Promise<number> {
+  const size = CPU_SIZES[sizeOf(flags)];
+  const options = commonOptions(flags);
+  return cpu({
+    ...options,
+    ...size,
+    only: flags.only,
+    rounds: flags.rounds ?? size.rounds,
+    requests: flags.requests ?? size.requests,
+    members: flags.members ?? size.members,
+    before: flags.before,
+    ballastBytes: flags.ballast === undefined ? 0 : sizeBytes(flags.ballast),
+    isLocal: options.isLocal || flags.only !== undefined,
+  });
+}
+
 export const cpuCommand = benchmarkCommand("cpu", { maxmemory: "2gb" })
   .description("server CPU and bytes of log a command against the fastest peer: a table and charts")
   .option(
@@ -237,20 +254,4 @@ export const cpuCommand = benchmarkCommand("cpu", { maxmemory: "2gb" })
     "after",
     `\nGroups:\n${GROUPS.map(({ name, title, cells }) => `  ${name.padEnd(8)} ${title}: ${cells.map((cell) => cell.command).join(" ")}`).join("\n")}`,
   )
-  .action(
-    exitAfter((flags: CpuFlags) => {
-      const size = CPU_SIZES[sizeOf(flags)];
-      const options = commonOptions(flags);
-      return cpu({
-        ...options,
-        ...size,
-        only: flags.only,
-        rounds: flags.rounds ?? size.rounds,
-        requests: flags.requests ?? size.requests,
-        members: flags.members ?? size.members,
-        before: flags.before,
-        ballastBytes: flags.ballast === undefined ? 0 : sizeBytes(flags.ballast),
-        isLocal: options.isLocal || flags.only !== undefined,
-      });
-    }),
-  );
+  .action(exitAfter(measureCpu));

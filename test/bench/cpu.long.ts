@@ -54,6 +54,22 @@ test.skipIf(missing.length > 0)(
   300_000,
 );
 
+test.skipIf(missing.length > 0)(
+  "bench --before compares strings and collections with another checkout",
+  async () => {
+    const directory = mkdtempSync(join(tmpdir(), "dkv-bench-test-"));
+    const flags = ["--smoke", "--before", ROOT, "--fsync", "everysec", "--maxmemory", "256mb"];
+    const places = ["--out", join(directory, "run.json"), "--dir", directory, ...ownPorts()];
+    const text = await Bun.$`${process.execPath} ${ROOT}/bench/main.ts ${flags} ${places}`.text();
+    const { peers, cells } = await Bun.file(join(directory, "run.json")).json();
+    expect(peers.map(({ name }) => name)).toEqual(["before"]);
+    expect(cells[0].peer.cpuMicros).toBeGreaterThan(0);
+    expect(text).toMatch(/dkv \/ before.*large:zadd/s);
+    rmSync(directory, { recursive: true });
+  },
+  300_000,
+);
+
 test("a cell is judged against its fastest peer, and never against the other checkout", () => {
   const group = GROUPS.find(({ name }) => name === "small")!;
   const dkv = [sample(3, 90), sample(30, 120), sample(2, 110)];
