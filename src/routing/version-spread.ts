@@ -21,10 +21,17 @@ const MINUS = 0x2d;
 
 type Versions = readonly unknown[];
 
+interface Offer {
+  readonly versions: Versions;
+  readonly epoch: number;
+  isConfirmed: boolean;
+}
+
 interface Subject {
-  encode(versions: Versions): Buffer;
+  /** It may leave out the versions that the set has confirmed. */
+  encode(versions: Versions, confirmed?: Versions): Buffer;
   /** By set: the versions that it has confirmed, or that are on their way to it, and its epoch then. */
-  readonly sent: Map<string, { readonly versions: Versions; readonly epoch: number }>;
+  readonly sent: Map<string, Offer>;
 }
 
 export class VersionSpread implements FunctionPeers {
@@ -35,8 +42,11 @@ export class VersionSpread implements FunctionPeers {
     sent: new Map(),
   };
   readonly #indexes: Subject = {
-    encode: (entries) =>
-      encodeCommand(["FT._WRITE", Buffer.from(JSON.stringify({ entries }), "latin1")]),
+    encode: (versions, confirmed) => {
+      const known = new Set(confirmed);
+      const entries = versions.filter((entry) => !known.has(entry));
+      return encodeCommand(["FT._WRITE", Buffer.from(JSON.stringify({ entries }), "latin1")]);
+    },
     sent: new Map(),
   };
 
@@ -79,8 +89,11 @@ export class VersionSpread implements FunctionPeers {
   async #offer(set: TopologySet, { encode, sent }: Subject, versions: Versions): Promise<void> {
     const last = sent.get(set.id);
     if (versions.length === 0 || (last?.versions === versions && last.epoch === set.epoch)) return;
-    sent.set(set.id, { versions, epoch: set.epoch });
-    if (!(await this.#sendTo(set, encode(versions)))) sent.delete(set.id);
+    const confirmed = last?.isConfirmed && last.epoch === set.epoch ? last.versions : undefined;
+    const offer = { versions, epoch: set.epoch, isConfirmed: false };
+    sent.set(set.id, offer);
+    offer.isConfirmed = await this.#sendTo(set, encode(versions, confirmed));
+    if (!offer.isConfirmed) sent.delete(set.id);
   }
 
   get #otherSets(): TopologySet[] {

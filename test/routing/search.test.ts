@@ -1,6 +1,8 @@
 /** Search in a sharded cluster. */
+
 import { afterAll, beforeAll, expect, setDefaultTimeout, spyOn, test } from "bun:test";
 import { SLOT_COUNT } from "../../src/base/slots/slot.ts";
+import { indexesOf } from "../../src/search/index/indexes.ts";
 import { FILLED } from "../../src/store/types/streams/index-root.ts";
 import { SearchModel } from "../model/search-model.ts";
 import { sweepUntil } from "../search/search-support.ts";
@@ -132,6 +134,36 @@ test("a replica changes the catalog of all sets", async () => {
   const changes = ["FT.CREATE far SCHEMA t TAG", "FT.ALIASADD near far", "FT.DROPINDEX near"];
   const replies = await ask(await fixture.named(0, 1), ...changes);
   expect(replies).toEqual(changes.map(() => "+OK\r\n"));
+});
+
+test("a change of the catalog gets only the entries that it names, or all from an older node", async () => {
+  const { keys } = fixture.cluster.writer(0).server.context.cluster!;
+  const askSets = keys.askSets.bind(keys);
+  const asked = spyOn(keys, "askSets");
+  const changes = ["FT.CREATE one SCHEMA t TAG", "FT.ALIASADD two one", "FT.DROPINDEX two"];
+  const replies = await ask(client, ...changes);
+  const answers = await Promise.all(asked.mock.results.map(({ value }) => value));
+  asked.mockImplementation((asker, [name, question], count) =>
+    askSets(asker, [name!, `${question}`.replace('"names"', '"unknown"')], count),
+  );
+  replies.push(...(await ask(client, ...changes)));
+  asked.mockRestore();
+  expect(replies).toEqual(Array(6).fill("+OK\r\n"));
+  expect(`${answers}`).toContain('"two"');
+  expect(`${answers}`).not.toContain('"pair"');
+});
+
+test("a writer offers another set only the entries that it has not confirmed", async () => {
+  const { cluster } = fixture;
+  const { store } = cluster.writer(0);
+  const merge = spyOn(indexesOf(cluster.writer(1).store), "merge");
+  let stamp = 0;
+  await until("an offer has only new entries", async () => {
+    await store.runUnit(() => indexesOf(store).merge([{ name: "offered", stamp: ++stamp }]));
+    cluster.tellAll();
+    return merge.mock.calls.some(([entries]) => `${entries.map(({ name }) => name)}` === "offered");
+  });
+  merge.mockRestore();
 });
 
 test("a change that runs again after a change of role does not fail by its own effect", async () => {

@@ -34,6 +34,7 @@ const SLOTS_MOVE = new Refusal("TRYAGAIN slots are moving: wait until CLUSTER MO
 
 interface CatalogRequest {
   readonly context: CommandContext;
+  /** The entries that the arguments name, with their indexes and aliases. */
   readonly catalog: IndexCatalog;
   /** Above all stamps of the catalog. */
   readonly stamp: number;
@@ -169,14 +170,13 @@ function changing(change: CatalogChange): Handler {
       throw new CommandError(
         `ERR the name of an index or an alias has at most ${NAME_BYTES_MAX} bytes`,
       );
-    const catalog = catalogOf(context);
+    // The second argument of FT.ALIASADD is a name, too.
+    const names = client.work.isInDoubt ? undefined : [name, ...words.slice(0, 1)];
+    const { entries: catalog, rest, stamp: highest } = catalogOf(context, names);
     // The stamp after an entry's own is that of its deletion by FLUSHALL.
-    const stamp = catalog.reduce(
-      (highest, entry) => Math.max(highest, entry.stamp + 2),
-      Math.floor(store.nowMs),
-    );
+    const stamp = Math.max(highest + 2, Math.floor(store.nowMs));
     const entries = entriesOf(change, { context, catalog, stamp, name, words });
-    if (!entries.every(isDeletion)) checkCatalog(newestEntries([...catalog, ...entries]));
+    if (!entries.every(isDeletion)) checkCatalog(newestEntries([...catalog, ...entries]), rest);
     if (isAnsweredHere(context)) indexesOf(store).merge(entries);
     else {
       // Definitions go to every replica set, so it is not enough that one log has their format.

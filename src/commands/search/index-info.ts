@@ -201,7 +201,7 @@ export function info(context: CommandContext): void {
 }
 
 export function list(context: CommandContext): void {
-  const shown = definitionsOf(catalogOf(context)).filter((definition) =>
+  const shown = definitionsOf(catalogOf(context).entries).filter((definition) =>
     hasRights(context, definition),
   );
   context.reply.set(shown.length);
@@ -211,7 +211,7 @@ export function list(context: CommandContext): void {
 
 export function aliasList(context: CommandContext): void {
   const { request, reply } = context;
-  const catalog = catalogOf(context);
+  const catalog = catalogOf(context, [request.latin1(1)]).entries;
   const definition = definitionsOf(catalog).find(({ name }) => name === request.latin1(1));
   if (definition === undefined) throw UNKNOWN_INDEX;
   requireRights(context, definition);

@@ -10,7 +10,12 @@ import { CommandError, Refusal } from "../../base/reply-errors.ts";
 import { shardedCluster } from "../../execution/cluster-context.ts";
 import type { CommandContext } from "../../execution/handler.ts";
 import { READ_ONLY } from "../../execution/router.ts";
-import type { IndexCatalog, IndexDefinition } from "../../search/index/catalog.ts";
+import {
+  type CatalogExcerpt,
+  type IndexCatalog,
+  type IndexDefinition,
+  NO_SIZE,
+} from "../../search/index/catalog.ts";
 import { indexesOf } from "../../search/index/indexes.ts";
 import { SUSPENDED } from "../../store/units/interrupt.ts";
 import { isNested } from "./query-run.ts";
@@ -18,9 +23,15 @@ import { isNested } from "./query-run.ts";
 export type QueryKind = "search" | "aggregate";
 
 export type SetQuestion =
-  | { readonly ask: "catalog" }
+  | CatalogQuestion
   | { readonly ask: "definition" | "figures" | "arrivals"; readonly name: string }
   | RowsQuestion;
+
+interface CatalogQuestion {
+  readonly ask: "catalog";
+  /** Asks for an excerpt. An older node ignores it, and answers all entries. */
+  readonly names: readonly string[] | undefined;
+}
 
 export interface RowsQuestion {
   readonly ask: QueryKind;
@@ -101,9 +112,20 @@ export function answersOf<Answer>(
   return context.store.prepare(() => askSets<Answer>(context, message, count), "sets");
 }
 
-export function catalogOf(context: CommandContext): IndexCatalog {
-  if (isAnsweredHere(context)) return indexesOf(context.store).catalog;
-  return answersOf<IndexCatalog>(context, { ask: "catalog" }, 1)[0]!;
+type CatalogAnswer = IndexCatalog | CatalogExcerpt;
+
+export function catalogHere({ store }: CommandContext, names?: readonly string[]): CatalogAnswer {
+  return names === undefined ? indexesOf(store).catalog : indexesOf(store).table.excerptOf(names);
+}
+
+/** Returns at least the entries of IndexTable.excerptOf(). Without names it returns all. */
+export function catalogOf(context: CommandContext, names?: readonly string[]): CatalogExcerpt {
+  const answer = isAnsweredHere(context)
+    ? catalogHere(context, names)
+    : answersOf<CatalogAnswer>(context, { ask: "catalog", names }, 1)[0]!;
+  return "rest" in answer
+    ? answer
+    : { entries: answer, rest: NO_SIZE, stamp: answer[0]?.stamp ?? 0 };
 }
 
 /** `name` may be an alias. */

@@ -13,7 +13,7 @@ import { changeSet, DEFINITION_HANDLERS } from "./definitions.ts";
 import { aliasList, arrivalsOf, figuresOf, info, list } from "./index-info.ts";
 import { explain, explainInLines, query, rowsOfSet, tagValues } from "./queries.ts";
 import { isNested } from "./query-run.ts";
-import { encodeMessage, type SetQuestion } from "./replica-sets.ts";
+import { catalogHere, encodeMessage, type SetQuestion } from "./replica-sets.ts";
 
 const FOR_NODES = new CommandError("ERR only the nodes of a sharded cluster send this command");
 
@@ -30,7 +30,7 @@ function* answerOf(context: CommandContext, question: SetQuestion): Steps<unknow
   const { store } = context;
   switch (question.ask) {
     case "catalog":
-      return indexesOf(store).catalog;
+      return catalogHere(context, question.names);
     case "definition":
       return indexesOf(store).table.definitionOf(question.name);
     case "figures":

@@ -9,28 +9,36 @@
 import { latin1Of } from "../../base/bytes/bytes.ts";
 import { CATALOG_CHANGES_FORMAT } from "../../base/record/formats.ts";
 import type { Records } from "../../store/records/records.ts";
-import { type IndexCatalog, newestEntries } from "./catalog.ts";
+import {
+  type CatalogDifference,
+  type CatalogSize,
+  changedCatalog,
+  changedSize,
+  type IndexCatalog,
+  NO_SIZE,
+  newestEntries,
+} from "./catalog.ts";
 import { PartFile } from "./part-file.ts";
 
 const KEY = "indexes";
 const PART_BYTES = 16_384;
-/** A catalog of fewer parts is always written whole, and any is once its changes have so many. */
+/** A catalog of fewer parts is always written whole. */
 const LONG_PARTS_MIN = 4;
-const CHANGE_PARTS_MAX = 256;
+/** A file is written again once it has so many times the parts that its entries need. */
+const WASTE_FACTOR_MAX = 3;
 
 export interface StoredCatalog {
   readonly catalog: IndexCatalog;
   readonly partCount: number;
-  /** The number of parts before the first change. */
-  readonly wholePartCount: number;
+  readonly size: CatalogSize;
 }
 
-interface CatalogDifference {
+interface StoredChange {
   readonly added: IndexCatalog;
   readonly removed: readonly string[];
 }
 
-export const NO_CATALOG: StoredCatalog = { catalog: [], partCount: 0, wholePartCount: 0 };
+export const NO_CATALOG: StoredCatalog = { catalog: [], partCount: 0, size: NO_SIZE };
 
 export function readCatalog(records: Records): StoredCatalog {
   const file = new PartFile(records, KEY);
@@ -42,44 +50,36 @@ export function readCatalog(records: Records): StoredCatalog {
   const [whole, ...changes] = text.split("\n");
   const entries = new Map((JSON.parse(whole!) as IndexCatalog).map((entry) => [entry.name, entry]));
   for (const change of changes) {
-    const { added, removed }: CatalogDifference = JSON.parse(change);
+    const { added, removed }: StoredChange = JSON.parse(change);
     for (const name of removed) entries.delete(name);
     for (const entry of added) entries.set(entry.name, entry);
   }
-  return {
-    catalog: newestEntries([...entries.values()]),
-    partCount,
-    wholePartCount: Math.ceil(whole!.length / PART_BYTES),
-  };
+  const catalog = newestEntries([...entries.values()]);
+  return { catalog, partCount, size: changedSize(NO_SIZE, { added: catalog, removed: [] }) };
 }
 
 /** `mayAppend`: all nodes read CATALOG_CHANGES_FORMAT. */
 export function writeCatalog(
   records: Records,
   before: StoredCatalog,
-  catalog: IndexCatalog,
+  difference: CatalogDifference,
   mayAppend: boolean,
 ): StoredCatalog {
-  const { partCount, wholePartCount } = before;
+  const { partCount } = before;
+  const catalog = changedCatalog(before.catalog, difference);
+  const size = changedSize(before.size, difference);
   const file = new PartFile(records, KEY);
-  if (
-    mayAppend &&
-    wholePartCount >= LONG_PARTS_MIN &&
-    partCount - wholePartCount < CHANGE_PARTS_MAX
-  ) {
-    const gone = new Set(before.catalog);
-    const added = catalog.filter((entry) => !gone.delete(entry));
-    const change: CatalogDifference = { added, removed: [...gone].map(({ name }) => name) };
-    records.raiseFormat(CATALOG_CHANGES_FORMAT);
-    return {
-      catalog,
-      partCount: writeParts(file, partCount, `\n${JSON.stringify(change)}`),
-      wholePartCount,
-    };
+  const isWasteful = partCount * PART_BYTES > WASTE_FACTOR_MAX * size.bytes;
+  if (!mayAppend || partCount < LONG_PARTS_MIN || isWasteful) {
+    file.create();
+    return { catalog, size, partCount: writeParts(file, 0, JSON.stringify(catalog)) };
   }
-  file.create();
-  const count = writeParts(file, 0, JSON.stringify(catalog));
-  return { catalog, partCount: count, wholePartCount: count };
+  const { added, removed } = difference;
+  const change: StoredChange = { added, removed: removed.map(({ name }) => name) };
+  const last = file.read(partCount - 1)!;
+  const text = `${latin1Of(last, 0, last.length)}\n${JSON.stringify(change)}`;
+  records.raiseFormat(CATALOG_CHANGES_FORMAT);
+  return { catalog, size, partCount: writeParts(file, partCount - 1, text) };
 }
 
 /** Returns the number of the next part. */

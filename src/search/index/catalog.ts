@@ -13,7 +13,7 @@ export const FIELDS_MAX = 256;
 export const WEIGHT_MAX = 1e6;
 const INDEXES_MAX = 4096;
 /** FLUSHALL deletes all indexes at once. Another set would bring back each one whose deletion is forgotten. */
-const DELETIONS_MAX = INDEXES_MAX + 256;
+export const DELETIONS_MAX = INDEXES_MAX + 256;
 const CATALOG_BYTES_MAX = 8 << 20;
 
 /** In the order of FT.INFO. */
@@ -92,6 +92,29 @@ export interface CatalogEntry {
 
 export type IndexCatalog = readonly CatalogEntry[];
 
+/** A changed entry is in both lists. */
+export interface CatalogDifference {
+  readonly added: IndexCatalog;
+  readonly removed: IndexCatalog;
+}
+
+export interface CatalogSize {
+  readonly indexCount: number;
+  readonly deletionCount: number;
+  readonly bytes: number;
+}
+
+export const NO_SIZE: CatalogSize = { indexCount: 0, deletionCount: 0, bytes: 0 };
+
+/** The part of a catalog that one command needs. */
+export interface CatalogExcerpt {
+  readonly entries: IndexCatalog;
+  /** The size of all other entries. */
+  readonly rest: CatalogSize;
+  /** The highest stamp of the catalog. */
+  readonly stamp: number;
+}
+
 export function isDeletion({ definition, target }: CatalogEntry): boolean {
   return definition === undefined && target === undefined;
 }
@@ -149,14 +172,38 @@ function newestFirst(left: CatalogEntry, right: CatalogEntry): number {
   return right.stamp - left.stamp || (JSON.stringify(left) < JSON.stringify(right) ? -1 : 1);
 }
 
+export function isNewer(entry: CatalogEntry, known: CatalogEntry | undefined): boolean {
+  return known === undefined || (!Bun.deepEquals(entry, known) && newestFirst(entry, known) < 0);
+}
+
+/** Returns one entry for each name, the newest first. */
+export function newestOfNames(entries: IndexCatalog): IndexCatalog {
+  const names = new Set<string>();
+  return entries.toSorted(newestFirst).filter(({ name }) => !names.has(name) && names.add(name));
+}
+
 /** The result is the same in whatever order, and however often, the entries come. */
 export function newestEntries(entries: IndexCatalog): IndexCatalog {
-  const names = new Set<string>();
   let deletions = 0;
-  return entries
-    .toSorted(newestFirst)
-    .filter(({ name }) => !names.has(name) && names.add(name))
-    .filter((entry) => !isDeletion(entry) || deletions++ < DELETIONS_MAX);
+  return newestOfNames(entries).filter(
+    (entry) => !isDeletion(entry) || deletions++ < DELETIONS_MAX,
+  );
+}
+
+/** REQUIRES: the catalog and the added entries have the newest first, as the result has. */
+export function changedCatalog(
+  catalog: IndexCatalog,
+  { added, removed }: CatalogDifference,
+): IndexCatalog {
+  const gone = new Set(removed);
+  const kept = gone.size === 0 ? catalog : catalog.filter((entry) => !gone.has(entry));
+  const first: CatalogEntry[] = [];
+  let at = 0;
+  for (const entry of added) {
+    while (at < kept.length && newestFirst(kept[at]!, entry) < 0) first.push(kept[at++]!);
+    first.push(entry);
+  }
+  return first.concat(kept.slice(at));
 }
 
 const entryBytes = new WeakMap<CatalogEntry, number>();
@@ -167,11 +214,23 @@ function bytesOfEntry(entry: CatalogEntry): number {
   return bytes;
 }
 
-/** Throws a CommandError if a command may not make the catalog so large. */
-export function checkCatalog(catalog: IndexCatalog): void {
-  if (definitionsOf(catalog).length > INDEXES_MAX)
+export function changedSize(size: CatalogSize, { added, removed }: CatalogDifference): CatalogSize {
+  const growthOf = (measure: (entry: CatalogEntry) => number) =>
+    added.reduce((sum, entry) => sum + measure(entry), 0) -
+    removed.reduce((sum, entry) => sum + measure(entry), 0);
+  return {
+    indexCount: size.indexCount + growthOf(({ definition }) => Number(definition !== undefined)),
+    deletionCount: size.deletionCount + growthOf((entry) => Number(isDeletion(entry))),
+    bytes: size.bytes + growthOf(bytesOfEntry),
+  };
+}
+
+/** Throws a CommandError if a command may not make the catalog so large. `rest` is the size of its other entries. */
+export function checkCatalog(entries: IndexCatalog, rest = NO_SIZE): void {
+  const { indexCount, bytes } = changedSize(rest, { added: entries, removed: [] });
+  if (indexCount > INDEXES_MAX)
     throw new CommandError(`ERR there are at most ${INDEXES_MAX} indexes: drop one first`);
-  if (catalog.reduce((sum, entry) => sum + bytesOfEntry(entry), 0) > CATALOG_BYTES_MAX)
+  if (bytes > CATALOG_BYTES_MAX)
     throw new CommandError(
       `ERR all definitions and aliases together have at most ${CATALOG_BYTES_MAX} bytes: drop some first`,
     );

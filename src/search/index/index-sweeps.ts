@@ -92,7 +92,7 @@ export class IndexSweeps {
   #sweepFirst(): void {
     const { table } = this.#indexes;
     if (this.#mustLookAtAll)
-      for (const index of table.all)
+      for (const index of table.byName.values())
         if (index.sweepDueMs <= this.#store.nowMs) this.#due.add(index);
     this.#mustLookAtAll = false;
     const [index] = this.#due;

@@ -17,12 +17,12 @@ import type { IndexHook } from "../../store/units/index-hook.ts";
 import { StoreCacheHost } from "../shared/cache-host.ts";
 
 import {
+  definitionsOf,
   formatOfEntries,
   type IndexCatalog,
   type IndexDefinition,
   isDeletion,
   isExtension,
-  newestEntries,
 } from "./catalog.ts";
 import { NO_CATALOG, readCatalog, type StoredCatalog, writeCatalog } from "./catalog-file.ts";
 import { DocumentReader } from "./document-reader.ts";
@@ -88,7 +88,7 @@ class Indexes implements IndexHook {
 
   /** An index is another object after FT.ALTER. */
   get all(): readonly SearchIndex[] {
-    return this.table.all;
+    return [...this.table.byName.values()];
   }
 
   named(name: string): SearchIndex | undefined {
@@ -101,46 +101,54 @@ class Indexes implements IndexHook {
   }
 
   #load(stored: StoredCatalog): void {
-    this.#install(
-      new IndexTable(stored, (definition) => new SearchIndex(definition, this.#indexParts)),
+    const table = new IndexTable();
+    const indexes = definitionsOf(stored.catalog).map(
+      (definition) => new SearchIndex(definition, this.#indexParts),
     );
+    table.change(stored, { added: stored.catalog, removed: [] }, indexes);
+    this.#install(table);
   }
 
-  #install(loaded: IndexTable | undefined): void {
-    const gone = this.#cached?.all.filter((index) => !loaded?.has(index)) ?? [];
+  /** Closes those of the former indexes that the table lacks. */
+  #install(
+    table: IndexTable | undefined,
+    former = [...(this.#cached?.byName.values() ?? [])],
+  ): void {
+    const gone = former.filter((index) => !table?.has(index));
     if (gone.length > 0) this.cacheHost.dropSteps();
     for (const index of gone) {
       index.close();
       for (const field of index.vectors.values()) field.releaseCaches();
     }
-    this.#cached = loaded;
-    this.isWatching = loaded === undefined || loaded.all.length > 0;
+    this.#cached = table;
+    this.isWatching = table === undefined || table.byName.size > 0;
     if (this.isWatching) this.#onWatching();
   }
 
   /** Takes the entries that are newer than the known ones. Creates, extends and drops indexes accordingly. */
   merge(entries: IndexCatalog): void {
-    const before = this.table;
-    const known = before.stored.catalog;
-    const others = entries.filter(
-      (entry) => !Bun.deepEquals(entry, before.entries.get(entry.name)),
-    );
-    const catalog = newestEntries([...others, ...known]);
-    if (catalog.length === known.length && catalog.every((entry, at) => entry === known[at]))
-      return;
-    const definitions = new Map(catalog.map(({ name, definition }) => [name, definition]));
+    const { table } = this;
+    const before = table.stored;
+    const difference = table.differenceFor(entries);
+    const { added, removed } = difference;
+    if (added.length === 0 && removed.length === 0) return;
+    const definitions = new Map(added.map(({ name, definition }) => [name, definition]));
     const mayAppend = this.#parts.log.refusalOfFormat(CATALOG_CHANGES_FORMAT) === undefined;
     this.#records.raiseFormat(formatOfEntries(entries));
     this.asStored(() => {
       this.#records.isFreeing = entries.every(isDeletion);
-      const stored = writeCatalog(this.#records, before.stored, catalog, mayAppend);
-      for (const index of before.all)
+      const stored = writeCatalog(this.#records, before, difference, mayAppend);
+      for (const index of removed.flatMap(({ name }) => this.named(name) ?? []))
         if (!isExtension(index.definition, definitions.get(index.definition.name))) index.drop();
       this.#records.isFreeing = false;
-      this.#install(new IndexTable(stored, (definition) => this.#indexFor(definition)));
-      this.#records.addUndo(() => this.#install(before));
+      const indexes = definitionsOf(added).map((definition) => this.#indexFor(definition));
+      const former = table.change(stored, difference, indexes);
+      this.#install(table, former);
+      this.#records.addUndo(() =>
+        this.#install(table, table.change(before, { added: removed, removed: added }, former)),
+      );
+      for (const index of indexes) this.#sweep(index);
     });
-    this.maintain();
   }
 
   #indexFor(definition: IndexDefinition): SearchIndex {

@@ -5,6 +5,7 @@
  * The view hides documents that are dead, have expired, or belong to slots that the query does not cover. It notes those that change.
  * A hash with expired fields counts as changed, and its terms come from the hash itself.
  */
+import { newSpareList } from "../../base/memory/slab-pool.ts";
 import { hasSlot, type SlotRange } from "../../base/slots/slot-ranges.ts";
 import type { Steps } from "../../store/jobs/job.ts";
 import { FILLED } from "../../store/types/streams/index-root.ts";
@@ -47,8 +48,8 @@ const HELD_BYTES_MAX = 32 * 1024;
 
 /** The page faults of a new buffer cost as much as the scores in it (`bench search`). So one buffer passes from query to query. */
 const SPARE_BYTES = 1 << 20;
-let spare: Uint8Array | undefined;
-let spareHolder: IndexView | undefined;
+const spares = newSpareList();
+let isSpareLent = false;
 
 export interface ViewParts {
   readonly index: SearchIndex;
@@ -77,6 +78,7 @@ export class IndexView {
   readonly #held = new Map<string, Postings>();
   #heldBytes = 0;
   #changedBytes = 0;
+  #borrowed: Buffer | undefined = undefined;
 
   /** REQUIRES: a unit is open. The caller closes the view. */
   constructor(parts: ViewParts) {
@@ -96,15 +98,18 @@ export class IndexView {
 
   close(): void {
     this.index.followers.delete(this.changed);
-    if (spareHolder === this) spareHolder = undefined;
+    if (this.#borrowed === undefined) return;
+    spares.push(this.#borrowed);
+    this.#borrowed = undefined;
+    isSpareLent = false;
   }
 
   /** Returns a buffer that begins with so many zeros. It is valid until close(). */
   borrow(bytes: number): ArrayBufferLike {
-    if (spareHolder !== undefined || bytes > SPARE_BYTES) return new ArrayBuffer(bytes);
-    spareHolder = this;
-    spare ??= new Uint8Array(SPARE_BYTES);
-    return spare.fill(0, 0, bytes).buffer;
+    if (isSpareLent || bytes > SPARE_BYTES) return new ArrayBuffer(bytes);
+    isSpareLent = true;
+    this.#borrowed = spares.pop() ?? Buffer.allocUnsafeSlow(SPARE_BYTES);
+    return this.#borrowed.fill(0, 0, bytes).buffer;
   }
 
   get hasChanges(): boolean {

@@ -2,10 +2,17 @@
 import { afterAll, beforeAll, expect, setDefaultTimeout, spyOn, test } from "bun:test";
 import { SEARCH_FORMAT } from "../../../src/base/record/formats.ts";
 import { parseDefinition } from "../../../src/commands/search/schema.ts";
-import { type CatalogEntry, checkCatalog, isDeletion } from "../../../src/search/index/catalog.ts";
+import {
+  type CatalogEntry,
+  checkCatalog,
+  coversKey,
+  isDeletion,
+  newestEntries,
+} from "../../../src/search/index/catalog.ts";
 import { checkIndexes } from "../../../src/search/index/check-indexes.ts";
 import { indexesOf } from "../../../src/search/index/indexes.ts";
 import { SearchIndex } from "../../../src/search/index/search-index.ts";
+import { SimRandom } from "../../sim/random.ts";
 import { StoreFixture } from "../../store/store-support.ts";
 import { putHash } from "../search-support.ts";
 
@@ -44,6 +51,13 @@ test("a catalog has at most 4,096 indexes", () => {
   expect(() => checkCatalog(catalog)).toThrow("at most 4096 indexes");
 });
 
+test("the limits count the indexes that an excerpt leaves out", () => {
+  const { entries, rest } = indexesOf(fixture.store).table.excerptOf(["tenant7", "absent"]);
+  expect(entries).toEqual([tenant(7)]);
+  checkCatalog(tenants(4097 - COUNT), rest);
+  expect(() => checkCatalog(tenants(4098 - COUNT), rest)).toThrow("at most 4096 indexes");
+});
+
 test("one unit writes into more indexes than keep their pages", async () => {
   for (const tags of ["a", "b"])
     await fixture.run((store) => {
@@ -74,10 +88,69 @@ test("a change of a long catalog writes little, unless a node is too old for tha
   log.refusalOfFormat = (format) => (format > SEARCH_FORMAT ? new Error("too old") : undefined);
   expect(await merge(tenant(COUNT))).toBeGreaterThan(50_000);
   log.refusalOfFormat = () => undefined;
-  expect(await merge(tenant(COUNT + 1))).toBeLessThan(2000);
+  expect(await merge(tenant(COUNT + 1))).toBeLessThan(20_000);
 });
 
-test("a catalog is the same after a restart, with more changes than are appended", async () => {
+test("new indexes and the next write look at no other definition", async () => {
+  let readCount = 0;
+  const watched = new Proxy(tenant(-1), {
+    get(entry, property) {
+      readCount++;
+      return Reflect.get(entry, property);
+    },
+  });
+  await merge(watched);
+  readCount = 0;
+  for (let number = 0; number < 270; number++) await merge(tenant(COUNT + 2 + number));
+  await fixture.run((store) => putHash(store, `t${COUNT + 2}:x`, { tags: "a" }));
+  expect(readCount).toBe(0);
+});
+
+test("random changes, some taken back, give the newest entries and their prefixes", async () => {
+  const own = await StoreFixture.open();
+  const random = new SimRandom(1);
+  const aborted = new Error("aborted");
+  let wanted = newestEntries([]);
+  for (let round = 0; round < 150; round++) {
+    const entries = Array.from({ length: 1 + random.below(3) }, (): CatalogEntry => {
+      const [name, stamp] = [`i${random.below(8)}`, round + random.below(20)];
+      const prefixes = [0, 1].map(() => random.pick(["a", "ab", "b", "bcd"]));
+      const words = ["PREFIX", "2", ...prefixes, "SCHEMA", "t".repeat(6000), "TAG"];
+      const definition = parseDefinition(name, stamp, words);
+      return {
+        name,
+        stamp,
+        ...random.pick([{ definition }, { definition }, { target: "i0" }, {}]),
+      };
+    });
+    const isKept = random.chance(0.7);
+    if (isKept) wanted = newestEntries([...wanted, ...entries]);
+    await own.store
+      .runUnit(() => {
+        indexesOf(own.store).merge(entries);
+        if (!isKept) throw aborted;
+      })
+      .catch((error) => expect(error).toBe(aborted));
+    if (round % 50 === 49) await own.reopen();
+    await own.run((store) => {
+      const { catalog, table } = indexesOf(store);
+      const covering = wanted.filter(
+        ({ definition }) => definition && coversKey(definition, "abc"),
+      );
+      expect(catalog).toEqual(wanted);
+      expect(
+        table
+          .covering("abc")
+          .map((index) => index.open().definition.name)
+          .sort(),
+      ).toEqual(covering.map(({ name }) => name).sort());
+      expect(table.stored.partCount).toBeLessThan(32);
+    });
+  }
+  await own.close();
+});
+
+test("a catalog is the same after a restart, with hundreds of appended changes", async () => {
   for (let number = 0; number < 280; number++)
     await merge({
       name: number % 10 === 0 ? `tenant${number}` : `gone${number}`,

@@ -1,5 +1,8 @@
 /** Sorted pages beside writes: each is full, and in the order of the values that it shows. */
-import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
+
+import { afterAll, beforeAll, describe, expect, setDefaultTimeout, spyOn, test } from "bun:test";
+import { freeSpares } from "../../../src/base/memory/slab-pool.ts";
+import { IndexView } from "../../../src/search/query/index-view.ts";
 import type { Store } from "../../../src/store/store.ts";
 import { blobOf, type PlainDocument } from "../../model/search-queries.ts";
 import { StoreFixture } from "../../store/store-support.ts";
@@ -68,4 +71,17 @@ test.each([
     if (first < COUNT - 3) putHash(store, keyOf(first++), { tags: "done" });
   });
   expect(page).toHaveLength(2);
+});
+
+test("the buffer of scores passes to the next query, and gives way only while none has it", async () => {
+  await fill(COUNT);
+  const borrow = spyOn(IndexView.prototype, "borrow");
+  const found = await searchRows(store, ["task"], freeSpares);
+  const again = await searchRows(store, ["task"]);
+  const buffers = borrow.mock.results.map(({ value }) => value as ArrayBuffer);
+  borrow.mockRestore();
+  expect(again).toEqual(found);
+  expect(new Set(buffers).size).toBe(1);
+  freeSpares();
+  expect(buffers[0]!.byteLength).toBe(0);
 });
