@@ -102,6 +102,19 @@ test("a rare word needs no seek in a full zone, and follows later writes there",
   expect(await search(store, ["seldom"])).toEqual([1, [keys[1]!]]);
 });
 
+test("a word is not rare in a zone if only its first run is short", async () => {
+  const keys = (await searchRows(store, "* LIMIT 100 70".split(" "))).rows.map(({ key }) => key);
+  const put = (some: string[], text: string) =>
+    store.runUnit(() => {
+      for (const key of some) putHash(store, key, { text });
+    });
+  await put(keys, "thinned");
+  await put(keys.slice(0, 60), "other");
+  store.caches.derived.clear();
+  await workOf("absent", "VERBATIM");
+  expect(await search(store, ["thinned"])).toEqual([10, keys.slice(60).sort()]);
+});
+
 test("a page among thousands of equal values goes by key", async () => {
   for (let first = 0; first < KEY_COUNT; first += 100)
     await store.runUnit(() => {
@@ -110,4 +123,15 @@ test("a page among thousands of equal values goes by key", async () => {
     });
   const { rows } = await searchRows(store, ["@n:[-7 -7]", ..."SORTBY n LIMIT 2 3".split(" ")]);
   expect(rows.map(({ key }) => key)).toEqual(["same100", "same1000", "same1001"]);
+});
+
+test("an offset counts the rows that were ranked before thousands of equal values", async () => {
+  await store.runUnit(() => {
+    for (let at = 0; at < 100; at++) putHash(store, `same${KEY_COUNT - at}`, { n: -9 });
+    putHash(store, "same2", { n: -8 });
+  });
+  // Without columns the steps are short, so some follow the one that takes the equal values out.
+  store.caches.derived.shrink(Infinity);
+  const { rows } = await searchRows(store, ["@n:[-9 -7]", ..."SORTBY n LIMIT 100 2".split(" ")]);
+  expect(rows.map(({ key }) => key)).toEqual(["same2", "same1"]);
 });

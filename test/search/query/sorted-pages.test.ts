@@ -76,8 +76,10 @@ test.each([
 test("the buffer of scores passes to the next query, and gives way only while none has it", async () => {
   await fill(COUNT);
   const borrow = spyOn(IndexView.prototype, "borrow");
-  const found = await searchRows(store, ["task"], freeSpares);
-  const again = await searchRows(store, ["task"]);
+  const found = await searchRows(store, ["task"]);
+  const again = await searchRows(store, ["task"], () => {
+    if (borrow.mock.calls.length === 2) freeSpares();
+  });
   const buffers = borrow.mock.results.map(({ value }) => value as ArrayBuffer);
   borrow.mockRestore();
   expect(again).toEqual(found);

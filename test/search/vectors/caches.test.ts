@@ -1,7 +1,10 @@
 /** The caches of vector fields save reads, stay within their memory, and change no hit. */
+
 import { describe, expect, test } from "bun:test";
 import { Distances } from "../../../src/search/vectors/distances.ts";
+import { PartNumber } from "../../../src/search/vectors/field-parts.ts";
 import { kernels } from "../../../src/search/vectors/kernels.ts";
+import { idsOf } from "../../../src/search/vectors/list-pages.ts";
 import { SketchBounds, Sketches } from "../../../src/search/vectors/sketches.ts";
 import { SLAB_BYTES, Slabs } from "../../../src/search/vectors/slabs.ts";
 import { encodeVector, isVector } from "../../../src/search/vectors/vector-spec.ts";
@@ -152,4 +155,19 @@ test("FLAT misses no document over several batches, with interrupts and with som
     for (const interruptAt of [1, 3, 40]) model.parts.abort(interruptAt, () => search.step());
     expect(model.finish(search)).toEqual(model.expected(query, options));
   }
+});
+
+test.each([
+  [40, true],
+  [600, false],
+])("A cached list of %d codes is scanned without a pause: %p", (count, hasLayout) => {
+  const model = new ModelField({ dimensions: 1000 });
+  const vector = model.draw();
+  const { cache, pages } = model.fill(count, () => vector).lists;
+  model.unit(() => {
+    const [list] = pages.pagesOf(PartNumber.DIRECTORY).flatMap(idsOf);
+    const head = cache.head(list!)!;
+    for (let page = cache.lastPage(head); page !== undefined; ) page = cache.pageBefore(page);
+    expect(cache.layoutOf(head) !== undefined).toBe(hasLayout);
+  });
 });

@@ -89,7 +89,7 @@ function distanceOf({ metric }: VectorSpec, a: number[], b: number[]): number {
 }
 
 export interface SearchOptions
-  extends Partial<Pick<VectorQuery, "count" | "radius" | "efRuntime">> {
+  extends Partial<Pick<VectorQuery, "count" | "radius" | "efRuntime" | "allowedCount">> {
   readonly filter?: (document: number) => boolean;
 }
 
@@ -119,8 +119,8 @@ export class ModelField implements CacheHost {
   }
 
   /** Returns the field as another node would have it. */
-  open(): VectorField {
-    return new VectorField(this.spec, this.parts, this, LIST_LENGTH_MAX);
+  open(listLengthMax = LIST_LENGTH_MAX): VectorField {
+    return new VectorField(this.spec, this.parts, this, listLengthMax);
   }
 
   /** Does what a store does when its role changes. */

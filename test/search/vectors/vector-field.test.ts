@@ -1,5 +1,7 @@
 /** Vector fields against a model: recall, sweeps, aborted units, changes of the writer, and damage. */
-import { describe, expect, test } from "bun:test";
+
+import { describe, expect, spyOn, test } from "bun:test";
+import { Estimator } from "../../../src/search/vectors/codes.ts";
 import { DAMAGED_FIELD, PartNumber } from "../../../src/search/vectors/field-parts.ts";
 import { extendedCount } from "../../../src/search/vectors/vector-search.ts";
 import { encodeVector } from "../../../src/search/vectors/vector-spec.ts";
@@ -43,6 +45,20 @@ describe("A search of lists", () => {
     expect(counts(50_000)).toEqual([100, 100, 100]);
     expect(counts(200_000)).toEqual([100, 200, 200]);
     expect(counts(5_000_000)).toEqual([100, 450, 600]);
+  });
+
+  test("of a large field sees more codes while it finds hits", () => {
+    const model = new ModelField({});
+    model.field = model.open(8);
+    model.fill(2000, (document) => model.draw(document)).settle();
+    const scansOf = (query: number[], count: number) => {
+      const scan = spyOn(Estimator.prototype, "scan");
+      model.search(query, { count, allowedCount: 200_000 });
+      const { length } = scan.mock.calls;
+      scan.mockRestore();
+      return length;
+    };
+    expect(scansOf(model.draw(5000), 10)).toBeGreaterThan(1.5 * scansOf(model.vectors.get(7)!, 1));
   });
 
   test("looks beyond a long list of equal vectors", () => {
