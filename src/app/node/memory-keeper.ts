@@ -42,6 +42,8 @@ const FULL_MARGINS = 0.6;
 /** Looks after giving way before anything grows again, and between two steps of growth. */
 const CALM_LOOKS = 50;
 const GROWTH_LOOKS = 5;
+/** Looks for which clients wait for a wide frame whose flush has not begun. Without a quorum it never begins. */
+const WIDE_LOOKS_MAX = 200;
 /** The distance from maxmemory, in margins, within which code gives way more often. */
 const NEAR_MARGINS = 0.35;
 /** The time between two releases of machine code, and the same near maxmemory. What is in use returns by some hundred page faults. */
@@ -95,6 +97,7 @@ export class MemoryKeeper {
   /** The remaining steps that fit the memtable's index to a new maxmemory. */
   #indexSteps: Iterator<void> | undefined = undefined;
   #exhaustedLooks = 0;
+  #wideLooks = 0;
   #codeReleasedMs = Number.NEGATIVE_INFINITY;
   #compiledDroppedMs = Number.NEGATIVE_INFINITY;
   /** Each wide segment gets one try. */
@@ -281,17 +284,18 @@ export class MemoryKeeper {
     else if (--this.#looksLeft <= 0) this.#grow(keptFreeBytes);
     segments.resize(segments.arenas.count);
     const { count, excessCount } = segments.arenas;
+    const isWideLeaving = this.#lookAtWide();
     const hasMore =
       count > SEGMENTS_MIN ||
       !this.#cacheSize.isEmpty ||
       (excessCount > 0 && segments.isFlushing) ||
-      segments.isWideLeaving;
+      isWideLeaving;
     const headroomBytes = this.#roomBelow(FULL_MARGINS);
     const isTight = this.#looksLeft > GROWTH_LOOKS && count === SEGMENTS_MIN;
     const isPressing = (bytes: number): boolean =>
       isTight &&
       bytes > headroomBytes &&
-      (bytes > account.portionBytes / 2 || segments.isWideLeaving);
+      (bytes > account.portionBytes / 2 || isWideLeaving);
     // All clients would wait for a slow one that cannot be spilled. A spill asks for room for both its input and its reservation.
     account.isPoolClosed = isPressing(comingBytes) && account.canSpill(2 * account.heldBytes);
     const isPressed = isPressing(keptFreeBytes);
@@ -301,6 +305,13 @@ export class MemoryKeeper {
     account.setHeadroom(hasMore ? headroomBytes : Number.POSITIVE_INFINITY, isTight);
     if (!hasMore && this.#roomBelow(LOG_MARGINS) < comingBytes)
       this.#dropCompiled(comingBytes, isPressed);
+  }
+
+  /** Returns true if the memory of a wide frame will soon be free. */
+  #lookAtWide(): boolean {
+    const { isWideLeaving, isBusy } = this.#caches.segments;
+    this.#wideLooks = isWideLeaving && !isBusy ? this.#wideLooks + 1 : 0;
+    return isWideLeaving && this.#wideLooks < WIDE_LOOKS_MAX;
   }
 
   /** Has filters and indexes give up `lackingBytes` if that lack lasts. Without a lack they get their share, in steps if it is lower. */

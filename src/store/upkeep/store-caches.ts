@@ -45,6 +45,7 @@ export function cachesOf({
       | "arenas"
       | "growingWide"
       | "vacate"
+      | "isBusy"
       | "isFlushing"
       | "isWideLeaving"
       | "onStall"

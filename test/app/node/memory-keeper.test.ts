@@ -378,3 +378,25 @@ test("a full process frees its spare buffers", async () => {
   await kept.look(20, 230);
   expect([spare.length, spares.length]).toEqual([0, 0]);
 });
+
+test("a wide frame that is not committed keeps other clients from memory only for a short time", async () => {
+  await using kept = await keptProcess(256);
+  const { account, store, parts } = kept;
+  const { pipeline, log } = parts;
+  Object.defineProperty(pipeline, "committed", { get: () => 0, set: () => undefined });
+  await store.runUnit(() => {
+    for (let index = 0; index < 200; index++) {
+      store.select(keyOf(index), 0, keyOf(index).length);
+      store.strings.put(Buffer.alloc(30_000), 0, 30_000, 0);
+    }
+  });
+  store.caches.segments.endWide();
+  const reader = { kind: "client", heldBytes: 0 };
+  await kept.look(50, 245);
+  void account.take(reader, 100_000);
+  const early = [account.isPoolClosed, reader.heldBytes];
+  await kept.look(300, 245);
+  Object.defineProperty(pipeline, "committed", { value: log.writtenIndex, writable: true });
+  expect(early).toEqual([true, 0]);
+  expect([account.isPoolClosed, reader.heldBytes]).toEqual([false, 100_000]);
+});
