@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { type KeeperParts, MemoryKeeper } from "../../../src/app/node/memory-keeper.ts";
 import { divideMemory } from "../../../src/app/node/memory-plan.ts";
 import { MemoryAccount } from "../../../src/base/memory/memory-account.ts";
+import { MemoryGuard } from "../../../src/base/memory/memory-guard.ts";
 import { newSpareList } from "../../../src/base/memory/slab-pool.ts";
 import { SwappedMemory } from "../../../src/base/memory/swapped-memory.ts";
 import { Refusal } from "../../../src/base/reply-errors.ts";
@@ -118,8 +119,11 @@ test.each([
   while (store.caches.segments.isBusy) await store.nextTurn();
   expect(isSwapped()).toBe(false);
 
+  using looks = spyOn(MemoryGuard.prototype, "look");
   await eachKey((value) => store.strings.put(value, 0, value.length, 0));
   expect(isSwapped()).toBe(isExpected);
+  // The guard does not take swapped bytes for live memory.
+  expect(looks.mock.lastCall[0] < 4 * MIB).toBe(isExpected);
   await store.nextTurn();
   expect(store.caches.segments.isWideLeaving).toBe(true);
   store.caches.segments.endWide();
