@@ -277,6 +277,11 @@ export class Store {
     return this.#parts.wideUnits.bytesMax;
   }
 
+  /** Returns how many more bytes the open unit can write, by its limit and by the disk. */
+  measureUnitRoom(): number {
+    return this.#parts.wideUnits.measureRoom() - this.unitBytes;
+  }
+
   /** Longest value in bytes. */
   get valueBytesMax(): number {
     return this.#parts.options.valueBytesMax;

@@ -293,9 +293,7 @@ export class MemoryKeeper {
     const headroomBytes = this.#roomBelow(FULL_MARGINS);
     const isTight = this.#looksLeft > GROWTH_LOOKS && count === SEGMENTS_MIN;
     const isPressing = (bytes: number): boolean =>
-      isTight &&
-      bytes > headroomBytes &&
-      (bytes > account.portionBytes / 2 || isWideLeaving);
+      isTight && bytes > headroomBytes && (bytes > account.portionBytes / 2 || isWideLeaving);
     // All clients would wait for a slow one that cannot be spilled. A spill asks for room for both its input and its reservation.
     account.isPoolClosed = isPressing(comingBytes) && account.canSpill(2 * account.heldBytes);
     const isPressed = isPressing(keptFreeBytes);

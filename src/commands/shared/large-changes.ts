@@ -31,6 +31,8 @@ const REMOVED_IN_STEPS_MAX = 262_144;
 const STEP_MEMBERS = 64;
 /** The removal of a member writes about this much besides a few members: a hashed page's record and its share of a leaf. */
 const REMOVAL_BYTES = 512;
+/** Records with a copy of the key for a member that goes in steps: its page, and the two of a join. */
+const REMOVAL_RECORDS = 3;
 /** Share of a unit's limit that the estimate of a removal may take. */
 const REMOVAL_SHARE = 0.75;
 
@@ -39,6 +41,9 @@ const lengthOf = (ranges: readonly IndexRange[]): number =>
 
 const sizeOf = ({ size, count }: JobSource, length: number): number =>
   Math.ceil((length * size) / Math.max(1, count));
+
+const removalBytesOf = (set: JobSource, removed: number): number =>
+  Math.min(set.size, 2 * sizeOf(set, removed)) * ELEMENT_BYTES + removed * REMOVAL_BYTES;
 
 /** Builds the job's target from ranges of a list or sorted set. */
 function* ofRanges(job: Job, source: JobSource, ranges: readonly IndexRange[]) {
@@ -73,8 +78,7 @@ function rebuiltSource(
   const source = sourceAt(context, index, CONTENTS);
   const isList = source.content === PageContent.LIST;
   if (source.count - removed <= (isList ? LONG_ELEMENTS : removed)) return source;
-  const setBytes = Math.min(source.size, 2 * sizeOf(source, removed)) * ELEMENT_BYTES;
-  const writtenBytes = isList ? 0 : setBytes + removed * REMOVAL_BYTES;
+  const writtenBytes = isList ? 0 : removalBytesOf(source, removed);
   const isTooMuch = removed > removedMax || writtenBytes > unitBytesMax * REMOVAL_SHARE;
   return isTooMuch && jobs.canTakeTurns ? source : undefined;
 }
@@ -170,6 +174,13 @@ export function popVeryManyAtRandom(context: CommandContext, count: number, rand
   return true;
 }
 
+/** Steps write more than a removal at once: they save pages that later steps shorten, join or free. */
+function hasRoomForSteps(context: CommandContext, removed: number): boolean {
+  const set = sourceAt(context, 1, CONTENTS);
+  const bytes = removalBytesOf(set, removed) + removed * REMOVAL_RECORDS * set.key.length;
+  return bytes <= context.store.measureUnitRoom() * REMOVAL_SHARE;
+}
+
 /** Removes ranks of the sorted set at argument 1, which has `count` members, and replies their number. */
 export function* removeMany(
   context: CommandContext,
@@ -181,14 +192,16 @@ export function* removeMany(
     { from: 0, to: from },
     { from: to, to: count },
   ];
-  const isRebuilt = keepOnly(context, count, kept, REMOVED_IN_STEPS_MAX);
-  for (let left = isRebuilt ? 0 : to - from; left > 0; left -= STEP_MEMBERS) {
+  const isInSteps = hasRoomForSteps(context, to - from);
+  const stepMembers = isInSteps ? STEP_MEMBERS : to - from;
+  const isRebuilt = keepOnly(context, count, kept, isInSteps ? REMOVED_IN_STEPS_MAX : REMOVED_MAX);
+  for (let left = isRebuilt ? 0 : to - from; left > 0; left -= stepMembers) {
     collections.release();
     reselect(context, 1);
     const set = collections.sortedSet();
-    set.remove(from, Math.min(left, STEP_MEMBERS));
+    set.remove(from, Math.min(left, stepMembers));
     set.save();
-    yield;
+    if (left > stepMembers) yield;
   }
   context.reply.integer(to - from);
 }

@@ -51,6 +51,11 @@ export class WideUnits {
     return this.#refusalOfFormat() === undefined ? this.#limit : this.#log.unitBytesMax;
   }
 
+  /** As bytesMax, as far as the disk has room. */
+  measureRoom(): number {
+    return Math.max(this.#log.unitBytesMax, Math.min(this.bytesMax, this.#measureDisk()));
+  }
+
   get #limit(): number {
     return Math.max(this.#log.unitBytesMax, this.#options.unitBytesMax ?? 0);
   }

@@ -1,7 +1,8 @@
 /** Removals of thousands of members from a sorted set. The unit pauses after every step. */
-import { afterAll, beforeAll, beforeEach, expect, spyOn, test } from "bun:test";
+import { afterAll, beforeAll, beforeEach, describe, expect, spyOn, test } from "bun:test";
 import { HeldUnit } from "../../../src/execution/held-unit.ts";
 import { Jobs } from "../../../src/store/jobs/jobs.ts";
+import { SortedSet } from "../../../src/store/types/collections/sorted-set.ts";
 import { imageOf, StartingNode } from "../../migration/load/starting-node.ts";
 import { askValue, nextValue, RawConnection } from "../../support/raw-connection.ts";
 
@@ -84,12 +85,36 @@ test("another client sees all of a range or none of it", async () => {
   other.close();
 });
 
-test("a set is built again only if most of it goes", async () => {
-  await fill("large", 141_000);
-  using jobs = spyOn(Jobs.prototype, "steps");
-  expect(await ask("ZREMRANGEBYSCORE large -inf (70000")).toBe(70_000);
-  expect(jobs).not.toHaveBeenCalled();
-  expect(await ask("ZREMRANGEBYRANK large 1 -2")).toBe(70_998);
-  expect(jobs).toHaveBeenCalled();
-  expect(await ask("ZRANGE large 0 -1")).toEqual([70_000, 140_999].map(member));
-}, 60_000);
+test("a range goes at once if steps might repeat a long key too often for one write", async () => {
+  const key = "k".repeat(5000);
+  await ask("RENAME z", key);
+  using removals = spyOn(SortedSet.prototype, "remove");
+  expect(await ask(`ZREMRANGEBYRANK ${key} 0 4199`)).toBe(4200);
+  expect(removals).toHaveBeenLastCalledWith(0, 4200);
+  expect(await ask("ZCARD", key)).toBe(COUNT - 4200);
+});
+
+describe("with more than 65,536 members to remove", () => {
+  beforeAll(() => fill("many", 141_000), 120_000);
+
+  test("a set is built again only if most of it goes", async () => {
+    await ask("COPY many large");
+    using jobs = spyOn(Jobs.prototype, "steps");
+    expect(await ask("ZREMRANGEBYSCORE large -inf (70000")).toBe(70_000);
+    expect(jobs).not.toHaveBeenCalled();
+    expect(await ask("ZREMRANGEBYRANK large 1 -2")).toBe(70_998);
+    expect(jobs).toHaveBeenCalled();
+    expect(await ask("ZRANGE large 0 -1")).toEqual([70_000, 140_999].map(member));
+  }, 120_000);
+
+  test("a disk without room for a large write still lets a range go", async () => {
+    using _ = spyOn(node.fileSystem, "freeBytes").mockReturnValue(1 << 30);
+    await ask("CONFIG SET min-free-disk 2gb");
+    const replies = [
+      await ask("ZREMRANGEBYRANK z 0 4899"),
+      await ask("ZREMRANGEBYRANK many 1 70000"),
+    ];
+    expect(replies).toEqual([4900, 70_000]);
+    expect([await ask("ZCARD z"), await ask("ZCARD many")]).toEqual([5100, 71_000]);
+  }, 120_000);
+});
