@@ -4,6 +4,7 @@
  *     fill ─► a replica loses its disk and returns ─► the primary is killed and returns ─► half of the keys are deleted
  *
  * No write may be lost, no other failover may happen, and all disks have to shrink. It reports each disk's peak against the data.
+ * A run is long, so it continues after a violation where it can, and fails at its end.
  */
 import { randomBytes } from "node:crypto";
 import { mkdirSync, readFileSync, rmSync, statfsSync } from "node:fs";
@@ -31,12 +32,19 @@ const VALUE_BYTES = 1024;
 const NOISE = randomBytes(32 * 1024 * 1024);
 const NOISE_STEP = 1_000_003;
 const CONNECTIONS = 8;
+/** After an error reply, so many commands are sent again. */
+const CHUNK_COMMANDS = 10_000;
+const REPEATS_MAX = 200;
 const SAMPLED_KEYS = 2000;
 const LOOK_MS = 500;
 const PHASE_MS_MAX = 30 * 60_000;
 /** A disk has shrunk when its tables and log have less than this share of the data before the deletion. */
 const SHRUNK_SHARE = 0.75;
-const ROOM_FACTOR = 1.2;
+/** The wait for that ends when the largest disk has not lost a hundredth of the data for this long. */
+const STANDSTILL_MS = 180_000;
+const ROOM_FACTOR = 1.5;
+/** The rule of docs/sizing.md. */
+const RULE = { dataShare: 0.7, memoryShare: 0.5, compactionBytes: 2 ** 31 };
 const SHOWN_LOG_LINES = 12;
 const PATIENT_FLAGS = ["--cluster-writer-timeout", "5000", "--cluster-quorum-timeout", "60000"];
 
@@ -54,8 +62,11 @@ interface Phase {
   /** Bytes of each node's directory. */
   readonly peakBytes: readonly number[];
   readonly endBytes: readonly number[];
+  /** Each node's `disk_tables_bytes` at the end. */
+  readonly tableBytes: readonly number[];
 }
 
+const sizesText = (all: readonly number[]) => all.map(bytesText).join(", ");
 const keyAt = (index: number) => `data:${index}`;
 
 function valueAt(index: number): Buffer {
@@ -69,20 +80,23 @@ function usedBytes({ options }: ServerProcess): number {
 
 class Lifecycle {
   readonly phases: Phase[] = [];
+  readonly violations: string[] = [];
   readonly #group: DkvGroup;
   readonly #keyCount: number;
   readonly #progress = new Progress();
   #load: ConstantLoad | undefined = undefined;
   #detail = "";
+  #knownEpoch = 0;
+  #repeatCount = 0;
 
   constructor(group: DkvGroup, keyCount: number) {
     this.#group = group;
     this.#keyCount = keyCount;
   }
 
-  /** Returns the counts of the steady load. Throws Violation. */
+  /** Returns the counts of the loads. Throws Violation if it cannot continue. */
   async run() {
-    const firstEpoch = await this.#epoch();
+    this.#knownEpoch = await this.#epoch();
     await this.#phase("fill", async () => {
       await this.#send(this.#keyCount, (index) => ["SET", keyAt(index), valueAt(index)]);
       await this.#untilWhole();
@@ -95,13 +109,11 @@ class Lifecycle {
     this.#load = load;
     load.start();
     await this.#phase("lost disk", () => this.#loseDisk());
-    await this.#requireEpoch(firstEpoch);
-    let secondEpoch = 0;
     await this.#phase("killed primary", async () => {
-      const writer = await this.#group.writer();
+      const writer = await this.#writer();
       await writer.crash();
       await load.nextAcknowledgement();
-      secondEpoch = await this.#epoch();
+      this.#knownEpoch = await this.#epoch();
       await writer.launch(PHASE_MS_MAX);
       await this.#untilWhole();
     });
@@ -119,9 +131,13 @@ class Lifecycle {
     client.close();
     this.#progress.done();
     if (wrong.length > 0)
-      throw new Violation(`${wrong.length} lost or stale: ${wrong.slice(0, 5)}`);
-    await this.#requireEpoch(secondEpoch);
-    return { acknowledged: load.acknowledged.length, failed: load.failures.length };
+      this.violations.push(`${wrong.length} lost or stale: ${wrong.slice(0, 5)}`);
+    await this.#checkEpoch("reading back");
+    return {
+      acknowledged: load.acknowledged.length,
+      failed: load.failures.length,
+      repeated: this.#repeatCount,
+    };
   }
 
   async #phase(name: string, work: () => Promise<void>): Promise<void> {
@@ -131,7 +147,7 @@ class Lifecycle {
     const look = (): number[] => {
       const used = processes.map(usedBytes);
       peakBytes = used.map((bytes, at) => Math.max(bytes, peakBytes[at]!));
-      this.#progress.show(`${name}: ${this.#detail}; disks ${used.map(bytesText).join(", ")}`);
+      this.#progress.show(`${name}: ${this.#detail}; disks ${sizesText(used)}`);
       return used;
     };
     this.#detail = "begins";
@@ -139,30 +155,65 @@ class Lifecycle {
     await work().finally(() => clearInterval(timer));
     const endBytes = look();
     const seconds = (performance.now() - startMs) / 1000;
-    this.phases.push({
-      name,
-      seconds,
-      longestMs: this.#load?.mark().longestMs ?? 0,
-      peakBytes,
-      endBytes,
-    });
+    const longestMs = this.#load?.mark().longestMs ?? 0;
+    const all = await Promise.all(processes.map(({ port }) => info(port, "dkv")));
+    const tableBytes = all.map((fields) => Number(fields.get("disk_tables_bytes")));
+    this.phases.push({ name, seconds, longestMs, peakBytes, endBytes, tableBytes });
+    const wait = longestMs === 0 ? "" : `, longest wait ${longestMs.toFixed(0)} ms`;
+    this.#print(
+      `${name} took ${seconds.toFixed(0)} s${wait}; peak ${sizesText(peakBytes)}; at the end ${sizesText(endBytes)}; tables ${sizesText(tableBytes)}`,
+    );
+    await this.#checkEpoch(name);
   }
 
-  /** REQUIRES: `count` is a multiple of CONNECTIONS. */
+  #print(line: string): void {
+    this.#progress.done();
+    console.log(line);
+  }
+
+  /** REQUIRES: a command may run twice. */
   async #send(count: number, wordsOf: (index: number) => (string | Buffer)[]): Promise<void> {
-    const { port } = await this.#group.writer();
     let next = 0;
-    const encode = (): Buffer => {
-      if (next % 1000 === 0) this.#detail = `${Math.floor((100 * next) / count)} %`;
-      return encodeCommand(wordsOf(next++));
+    const sendChunks = async (): Promise<void> => {
+      while (next < count) {
+        const first = next;
+        next = Math.min(count, first + CHUNK_COMMANDS);
+        this.#detail = `${Math.floor((100 * first) / count)} %`;
+        await this.#sendChunk(next - first, (at) => encodeCommand(wordsOf(first + at)));
+      }
     };
-    await Promise.all(
-      Array.from({ length: CONNECTIONS }, () => pipeline(port, count / CONNECTIONS, encode)),
+    await Promise.all(Array.from({ length: CONNECTIONS }, sendChunks));
+  }
+
+  async #sendChunk(count: number, encode: (at: number) => Buffer): Promise<void> {
+    for (;;) {
+      const { port } = await this.#writer();
+      try {
+        return await pipeline(port, count, encode);
+      } catch (error) {
+        if (++this.#repeatCount > REPEATS_MAX) throw error;
+        this.#print(`${count} commands are sent again: ${(error as Error).message}`);
+        await Bun.sleep(4 * LOOK_MS);
+      }
+    }
+  }
+
+  /** Waits through a failover. */
+  async #writer(): Promise<ServerProcess> {
+    let writer: ServerProcess | undefined;
+    await this.#until(
+      "the set has a primary",
+      async () => {
+        writer = await this.#group.writer().catch(() => undefined);
+        return writer !== undefined;
+      },
+      STANDSTILL_MS,
     );
+    return writer!;
   }
 
   async #loseDisk(): Promise<void> {
-    const writer = await this.#group.writer();
+    const writer = await this.#writer();
     const replica = this.#group.processes.find((node) => node !== writer)!;
     await replica.crash();
     rmSync(replica.options.directory, { recursive: true });
@@ -176,7 +227,9 @@ class Lifecycle {
       this.#group.processes.map(({ port }) => command(port, "CLUSTER", "MYID")),
     );
     await this.#until("the set is whole", async () => {
-      const fields = await info((await this.#group.writer()).port, "dkv");
+      if (!this.#group.processes.every((node) => node.isRunning))
+        throw new Violation("a node has ended");
+      const fields = await info((await this.#writer()).port, "dkv");
       const healing = readHealing(fields);
       this.#detail = healing ? healingText(healing, "a node") : "replicas catch up";
       // A node that has lost its disk may stay listed as a learner.
@@ -192,6 +245,7 @@ class Lifecycle {
   }
 
   #untilShrunk(): Promise<void> {
+    let best = { share: Number.POSITIVE_INFINITY, atMs: performance.now() };
     return this.#until("all disks have shrunk", async () => {
       const all = await Promise.all(this.#group.processes.map(({ port }) => info(port, "dkv")));
       const bytes = all.map(
@@ -199,12 +253,16 @@ class Lifecycle {
       );
       const share = Math.max(...bytes) / (this.#keyCount * VALUE_BYTES);
       this.#detail = `${share.toFixed(2)} of the data, until ${SHRUNK_SHARE}`;
-      return share < SHRUNK_SHARE;
+      if (share < SHRUNK_SHARE) return true;
+      if (share < best.share - 0.01) best = { share, atMs: performance.now() };
+      if (performance.now() - best.atMs < STANDSTILL_MS) return false;
+      this.violations.push(`a disk stays at ${share.toFixed(2)} of the data`);
+      return true;
     });
   }
 
-  async #until(what: string, isDone: () => Promise<boolean>): Promise<void> {
-    const deadlineMs = performance.now() + PHASE_MS_MAX;
+  async #until(what: string, isDone: () => Promise<boolean>, msMax = PHASE_MS_MAX): Promise<void> {
+    const deadlineMs = performance.now() + msMax;
     while (!(await isDone())) {
       if (performance.now() > deadlineMs) throw new Violation(`not in time: ${what}`);
       await Bun.sleep(LOOK_MS);
@@ -213,7 +271,7 @@ class Lifecycle {
 
   /** Checks the number of keys, and the values of a sample. */
   async #wrongKeys(): Promise<string[]> {
-    const { port } = await this.#group.writer();
+    const { port } = await this.#writer();
     const { acknowledged, failures } = this.#load!;
     const extra = Number(await command(port, "DBSIZE")) - this.#keyCount / 2 - acknowledged.length;
     const wrong = extra < 0 || extra > failures.length ? [`DBSIZE is off by ${extra}`] : [];
@@ -226,14 +284,27 @@ class Lifecycle {
   }
 
   async #epoch(): Promise<number> {
-    return Number((await info((await this.#group.writer()).port, "dkv")).get("cluster_epoch"));
+    return Number((await info((await this.#writer()).port, "dkv")).get("cluster_epoch"));
   }
 
-  async #requireEpoch(wanted: number): Promise<void> {
+  async #checkEpoch(phase: string): Promise<void> {
     const epoch = await this.#epoch();
-    if (epoch !== wanted)
-      throw new Violation(`a failover without a kill: epoch ${epoch}, not ${wanted}`);
+    if (epoch === this.#knownEpoch) return;
+    this.violations.push(`${phase}: a failover without a kill, to epoch ${epoch}`);
+    this.#print(this.violations.at(-1)!);
+    this.#knownEpoch = epoch;
   }
+}
+
+function printRule(phases: readonly Phase[], memoryBytes: number): void {
+  if (phases.length === 0) return;
+  const dataBytes = Math.min(...phases[0]!.tableBytes);
+  const peakBytes = Math.max(...phases.flatMap((phase) => phase.peakBytes));
+  const ruleBytes =
+    dataBytes / RULE.dataShare + RULE.memoryShare * memoryBytes + RULE.compactionBytes;
+  console.log(
+    `tables after the fill ${bytesText(dataBytes)}; highest peak ${bytesText(peakBytes)}, ${(peakBytes / dataBytes).toFixed(2)} times that; docs/sizing.md asks for ${bytesText(ruleBytes)}`,
+  );
 }
 
 function printPhases(phases: readonly Phase[], dataBytes: number): void {
@@ -268,8 +339,7 @@ async function lifecycle(flags: LifecycleFlags): Promise<number> {
     size: flags.size ?? SIZES[sizeOf(flags)],
     copyRate: flags.copyRate,
   };
-  const keyCount =
-    2 * CONNECTIONS * Math.ceil(sizeBytes(options.size) / VALUE_BYTES / (2 * CONNECTIONS));
+  const keyCount = 2 * Math.ceil(sizeBytes(options.size) / VALUE_BYTES / 2);
   const dataBytes = keyCount * VALUE_BYTES;
   const workspace = await Workspace.open(options);
   const { bavail, bsize } = statfsSync(workspace.root);
@@ -287,14 +357,22 @@ async function lifecycle(flags: LifecycleFlags): Promise<number> {
   const run = new Lifecycle(group, keyCount);
   const load = await run
     .run()
+    .then((counts) => {
+      console.log(
+        `${counts.acknowledged} steady writes read back; ${counts.failed} commands failed; ${counts.repeated} chunks sent again`,
+      );
+      if (run.violations.length > 0) throw new Violation(run.violations.join("; "));
+      return counts;
+    })
     .catch((error) => {
       printLogs(group);
       throw error;
     })
-    .finally(() => printPhases(run.phases, dataBytes));
-  console.log(
-    `${load.acknowledged} steady writes, none lost; ${load.failed} commands failed; one failover`,
-  );
+    .finally(() => {
+      printPhases(run.phases, dataBytes);
+      printRule(run.phases, sizeBytes(options.maxmemory));
+    });
+  console.log("no write lost; one failover; all disks have shrunk");
   await Promise.all(group.processes.map((node) => node.crash()));
   await group.stop();
   const { busyCoresBefore } = workspace;
