@@ -21,6 +21,7 @@ import {
   canContinueStaged,
   discardStaged,
   finishInstallation,
+  INSTALLATION,
 } from "./directory/checkpoint-staging.ts";
 import type { ReplicaLog } from "./log/replica-log.ts";
 import type { Replicator } from "./log/replicator.ts";
@@ -30,6 +31,8 @@ import type { ReplicationStart } from "./store-options.ts";
 
 /** Room for the files that a store writes when it opens. */
 const OPENING_BYTES = 16 * 1024;
+/** With more free space at the last look, frames are appended without a new one. */
+const AMPLE_BYTES = 64 * 1024 * 1024;
 const ROOM_LOOK_MS = 50;
 const ROOM_LOOKS_MAX = 200;
 
@@ -60,10 +63,12 @@ export class ReplicatedStore {
 
   static async open(options: ReplicatedStoreOptions): Promise<ReplicatedStore> {
     const { fileSystem, directory } = options;
+    const isInstalling = fileSystem.exists(`${directory}/${INSTALLATION}`);
     finishInstallation(fileSystem, directory);
     fileSystem.makeDirectory(directory);
     const isFull = fileSystem.freeBytes(directory) <= options.minFreeDiskBytes() / 2;
     if (isFull || !canContinueStaged(fileSystem, directory)) discardStaged(fileSystem, directory);
+    if (isInstalling) await untilRoom(options);
     const replicated = await openReplica(options, options.replication.commitIndex);
     return new ReplicatedStore(options, replicated);
   }
@@ -88,6 +93,13 @@ export class ReplicatedStore {
   /** True if the last flush found no room. */
   get isDiskFull(): boolean {
     return this.#opened.parts.segments.isDiskFull;
+  }
+
+  /** Returns true if the disk has room for `bytes` of frames. A write of the log that fails ends the process. */
+  hasRoomFor(bytes: number): boolean {
+    const { fileSystem, directory } = this.#options;
+    if (this.store.housekeeping.disk.unusedBytes >= bytes + AMPLE_BYTES) return true;
+    return fileSystem.freeBytes(directory) >= bytes + OPENING_BYTES;
   }
 
   get facts(): LogFacts {
@@ -125,12 +137,7 @@ export class ReplicatedStore {
     const { arenas } = this.#opened.parts.segments;
     await abandon(this.store);
     checkpoint.install();
-    // Removed files give their blocks back on another thread.
-    const { fileSystem, directory, clock } = this.#options;
-    for (let looks = 0; looks < ROOM_LOOKS_MAX; looks++) {
-      if (fileSystem.freeBytes(directory) >= OPENING_BYTES) break;
-      await sleep(clock, ROOM_LOOK_MS);
-    }
+    await untilRoom(this.#options);
     arenas.reclaim();
     this.#opened = await openReplica({ ...this.#options, arenas }, 0);
     return this.store;
@@ -150,6 +157,14 @@ export class ReplicatedStore {
   async close(): Promise<void> {
     await this.store.close();
     await this.#options.executor.close();
+  }
+}
+
+/** Waits a while for the blocks of removed files, which another thread frees. */
+async function untilRoom({ fileSystem, directory, clock }: ReplicatedStoreOptions): Promise<void> {
+  for (let looks = 0; looks < ROOM_LOOKS_MAX; looks++) {
+    if (fileSystem.freeBytes(directory) >= OPENING_BYTES) return;
+    await sleep(clock, ROOM_LOOK_MS);
   }
 }
 

@@ -94,6 +94,49 @@ describe("Lsm on a full disk", () => {
     expect(fileSystem.openFiles).toBe(0);
   });
 
+  test("a start needs no room, and its first edit does not follow a torn one", async () => {
+    const before = open();
+    const { fileSystem } = before;
+    expect(await before.flush(0, "a")).toBe(true);
+    await before.lsm.close();
+    const files = fileSystem.list("/lsm");
+    const name = files.find((each) => each.startsWith("MANIFEST"));
+    const manifest = fileSystem.open(`/lsm/${name}`, "read-write");
+    manifest.write(Buffer.from([9, 9, 9]), manifest.size());
+    manifest.close();
+    before.leave(0);
+    const full = open(fileSystem);
+    expect([get(full.lsm, "key-7"), fileSystem.list("/lsm")]).toEqual(["a-7", files]);
+    full.leave(1_000_000);
+    expect(await full.flush(KEYS, "b")).toBe(true);
+    await full.finish();
+    await full.lsm.close();
+    const { lsm } = open(fileSystem);
+    expect([get(lsm, "key-7"), full.errors]).toEqual(["b-7", []]);
+    await lsm.close();
+    expect(fileSystem.openFiles).toBe(0);
+  });
+
+  test("a start without room moves no table until there is some", async () => {
+    const before = open();
+    expect(await before.flush(0, "a")).toBe(true);
+    await before.lsm.close();
+    before.leave(0);
+    const { lsm, errors } = openLsm({
+      fileSystem: before.fileSystem,
+      executor: new InlineExecutor(before.fileSystem),
+      tuning: { level0Trigger: 1 },
+    });
+    lsm.maintain();
+    await settle();
+    expect(errors).toEqual([]);
+    before.leave(10_000_000);
+    lsm.maintain();
+    for (let i = 0; i < 50; i++) await settle();
+    expect([lsm.info.levels[0]!.bytes, get(lsm, "key-7"), errors]).toEqual([0, "a-7", []]);
+    await lsm.close();
+  });
+
   test("a flush does not take the last bytes, which the log needs", async () => {
     const { lsm, fileSystem, flush, leave } = open();
     const before = fileSystem.usedBytes;

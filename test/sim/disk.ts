@@ -12,7 +12,7 @@
  */
 
 import type { File, FileSystem, OpenMode, PathStatus } from "../../src/base/disk/file-system.ts";
-import { DiskError, StartupError, StoreFault } from "../../src/base/errors.ts";
+import { DiskError, DiskFullError, StartupError, StoreFault } from "../../src/base/errors.ts";
 import { CrashStates } from "../support/crash-states.ts";
 import { type TracedFile, TracedFileSystem } from "../support/traced-file-system.ts";
 import type { SimRandom } from "./random.ts";
@@ -287,7 +287,9 @@ class MountedFile implements File {
     if (isFull || this.#disk.shouldFail("write")) {
       const part = this.#disk.partOf(bytes.length - 1);
       if (part > 0 && !isFull) this.#file.write(bytes.subarray(0, part), position);
-      throw errorOf(isFull ? "write: no space left on device" : "write", this.path);
+      if (isFull)
+        throw new DiskFullError("cannot write: no space left on device", { path: this.path });
+      throw errorOf("write", this.path);
     }
     this.#file.write(bytes, position);
   }

@@ -22,6 +22,15 @@ const PAUSE_MS = 20;
 
 export class DirectoryInUseError extends StartupError {}
 
+function noteHolder(directory: string): void {
+  const holder = JSON.stringify({ pid: process.pid, host: os.hostname() });
+  try {
+    fs.writeFileSync(path.join(directory, HOLDER_NAME), `${holder}\n`, { mode: FILE_MODE });
+  } catch {
+    // Only a message needs it, and a server has to start on a full disk.
+  }
+}
+
 function describeHolder(directory: string): string {
   try {
     const text = fs.readFileSync(path.join(directory, HOLDER_NAME), "utf8");
@@ -45,8 +54,7 @@ export class DirectoryLock {
       // For writing: a network file system gives an exclusive lock only then.
       descriptor = fs.openSync(path.join(directory, NAME), "a", FILE_MODE);
       if (lockSoon(descriptor)) {
-        const holder = JSON.stringify({ pid: process.pid, host: os.hostname() });
-        fs.writeFileSync(path.join(directory, HOLDER_NAME), `${holder}\n`, { mode: FILE_MODE });
+        noteHolder(directory);
         return new DirectoryLock(directory, descriptor);
       }
     } catch (cause) {

@@ -9,7 +9,7 @@
  */
 
 import { assert } from "../../base/assert.ts";
-import type { Clock } from "../../base/clock.ts";
+import { type Clock, sleep } from "../../base/clock.ts";
 import { takeCopy } from "../../base/memory/loans.ts";
 import type { Checkpoint } from "../../store/directory/checkpoint.ts";
 import { ReplicatedStore, type ReplicatedStoreOptions } from "../../store/replicated-store.ts";
@@ -25,6 +25,7 @@ import type {
 
 /** A copy keeps so many files of log, or its own size if that is more. Each stays open, and a start reads them. */
 const COPY_FILES = 256;
+const ROOM_LOOK_MS = 100;
 
 export type StoreLogOptions = Omit<ReplicatedStoreOptions, "replicator">;
 
@@ -49,6 +50,8 @@ export class StoreLog implements ReplicatedLog {
   /** The first frame that is kept since slots move to another replica set. */
   #heldFrom = Number.POSITIVE_INFINITY;
   #isLetGo = false;
+  /** True while frames wait for room on the disk. */
+  #lacksRoom = false;
   /** True from abandonIfFull() until the data is replaced. */
   #isAbandoned = false;
 
@@ -94,7 +97,7 @@ export class StoreLog implements ReplicatedLog {
   appendFrames(frames: Uint8Array): void | Promise<void> {
     if (this.#isAbandoned) return;
     const bytes = Buffer.from(frames.buffer, frames.byteOffset, frames.length);
-    const taken = this.#replicated.replica.appendFrames(bytes);
+    const taken = this.#appendIfRoom(bytes);
     // The rest is appended after this event, when the borrowed bytes are no longer valid: copy it.
     if (taken < bytes.length) return this.#appendRest(takeCopy(bytes.subarray(taken)));
   }
@@ -145,7 +148,7 @@ export class StoreLog implements ReplicatedLog {
   }
 
   abandonIfFull(): boolean {
-    if (!this.#replicated.isDiskFull) return false;
+    if (!this.#replicated.isDiskFull && !this.#lacksRoom) return false;
     this.#isAbandoned = true;
     this.#replicated.letGo();
     return true;
@@ -154,6 +157,7 @@ export class StoreLog implements ReplicatedLog {
   async install(checkpoint: InstallableCheckpoint): Promise<LogStanding> {
     await this.#replicated.install(checkpoint);
     this.#isAbandoned = false;
+    this.#lacksRoom = false;
     this.#adoptStore();
     const { standing } = this;
     assert(standing.commit === standing.last, "a checkpoint whose log is not committed");
@@ -280,11 +284,18 @@ export class StoreLog implements ReplicatedLog {
     }
   }
 
+  /** Returns the number of bytes taken. */
+  #appendIfRoom(bytes: Buffer): number {
+    this.#lacksRoom = !this.#replicated.hasRoomFor(bytes.length);
+    return this.#lacksRoom ? 0 : this.#replicated.replica.appendFrames(bytes);
+  }
+
   async #appendRest(bytes: Buffer): Promise<void> {
     for (let at = 0; at < bytes.length; ) {
-      await this.#replicated.replica.arenaFreed();
+      if (this.#lacksRoom) await sleep(this.#clock, ROOM_LOOK_MS);
+      else await this.#replicated.replica.arenaFreed();
       if (this.#isLetGo || this.#isAbandoned) return;
-      at += this.#replicated.replica.appendFrames(bytes.subarray(at));
+      at += this.#appendIfRoom(bytes.subarray(at));
     }
   }
 

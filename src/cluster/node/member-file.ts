@@ -4,6 +4,7 @@
  *     {"format":1,"content":{…},"checksum":"<XXH64 of its values as a JSON array, 16 hex digits>"}
  *
  * It is replaced durably, by rename, before any other node hears of its content. The promise only grows (invariant I2).
+ * Spaces pad it to one sector. On a full disk it is overwritten in place: a disk writes a sector wholly or not at all.
  *
  * An incarnation is one life of the data: everything that the node acknowledged under it still exists. With appendfsync
  * everysec or no, a power failure may take some of that. `isExposed` notes that this is possible; a new boot id of the
@@ -13,8 +14,8 @@
 import { z } from "zod";
 import { assert } from "../../base/assert.ts";
 import { xxh64 } from "../../base/bytes/checksum.ts";
-import { type FileSystem, readSmallFile } from "../../base/disk/file-system.ts";
-import { CorruptionError } from "../../base/errors.ts";
+import { type File, type FileSystem, readSmallFile } from "../../base/disk/file-system.ts";
+import { CorruptionError, DiskFullError } from "../../base/errors.ts";
 import { isSameBoot } from "../../base/process/host.ts";
 import { ID } from "../coordination/paths.ts";
 import type { PersistedPromise } from "../replication/event.ts";
@@ -22,6 +23,7 @@ import type { PersistedPromise } from "../replication/event.ts";
 export const MEMBER_FILE = "MEMBER";
 const FORMAT = 1;
 export const MEMBER_BYTES_MAX = 4096;
+const SECTOR_BYTES = 512;
 
 const id = z.string().regex(ID);
 const count = z.int().nonnegative();
@@ -61,20 +63,12 @@ export class MemberFile {
   readonly #fileSystem: FileSystem;
   readonly #directory: string;
   #state: MemberState;
-  /** True if the directory has a file with #state, or soon will. */
-  #isWritten: boolean;
   #writing: Promise<void> = Promise.resolve();
 
-  private constructor(
-    fileSystem: FileSystem,
-    directory: string,
-    state: MemberState,
-    isWritten: boolean,
-  ) {
+  private constructor(fileSystem: FileSystem, directory: string, state: MemberState) {
     this.#fileSystem = fileSystem;
     this.#directory = directory;
     this.#state = state;
-    this.#isWritten = isWritten;
   }
 
   /** Makes the state of a directory without the file. begin() writes it. */
@@ -92,7 +86,7 @@ export class MemberFile {
       isExposed: false,
       marksFrom: null,
     };
-    return new MemberFile(fileSystem, directory, state, false);
+    return new MemberFile(fileSystem, directory, state);
   }
 
   /** Returns undefined if the directory has no such file. Throws CorruptionError if the file is not valid. */
@@ -100,7 +94,7 @@ export class MemberFile {
     const path = `${directory}/${MEMBER_FILE}`;
     if (!fileSystem.exists(path)) return undefined;
     const bytes = readSmallFile(fileSystem, path, MEMBER_BYTES_MAX);
-    return new MemberFile(fileSystem, directory, parseMemberState(path, bytes), true);
+    return new MemberFile(fileSystem, directory, parseMemberState(path, bytes));
   }
 
   get state(): MemberState {
@@ -119,16 +113,11 @@ export class MemberFile {
     const isExposed = conditions.isExposed || (wasExposed && !isNew);
     const marksFrom = isNew ? null : this.#state.marksFrom;
     const state = { ...this.#state, incarnation, bootId, isExposed, marksFrom };
-    // An unchanged file is not written again: a full disk would have no room for it.
-    if (!this.#isWritten || checksumOf(state) !== checksumOf(this.#state)) {
-      const file = this.#writeNew(state);
-      file.sync();
-      file.close();
-      this.#rename();
-    }
+    // An unchanged file is written, too: the last process may have overwritten it without a sync.
+    const file = this.#write(state);
+    file.sync();
+    this.#publish(file);
     this.#state = state;
-    this.#isWritten = true;
-    // The file was synced before it got its name; the name may not have been.
     this.#fileSystem.syncDirectory(this.#directory);
     return isNew;
   }
@@ -164,24 +153,44 @@ export class MemberFile {
   #replace(state: MemberState): Promise<void> {
     this.#state = state;
     this.#writing = this.#writing.then(async () => {
-      const file = this.#writeNew(state);
+      const file = this.#write(state);
       await file.syncAsync();
-      file.close();
-      this.#rename();
+      this.#publish(file);
       await this.#fileSystem.syncDirectoryAsync(this.#directory);
     });
     return this.#writing;
   }
 
-  #writeNew(content: MemberState) {
-    const file = this.#fileSystem.open(`${this.#directory}/${MEMBER_FILE}.new`, "create");
-    file.write(encodeMemberState(content), 0);
+  get #path(): string {
+    return `${this.#directory}/${MEMBER_FILE}`;
+  }
+
+  /** Returns the file that has the content, which the caller syncs and publishes. */
+  #write(content: MemberState): File {
+    const fileSystem = this.#fileSystem;
+    const bytes = encodeMemberState(content);
+    const sector = Buffer.alloc(SECTOR_BYTES, " ");
+    sector.set(bytes);
+    let file: File | undefined;
+    try {
+      file = fileSystem.open(`${this.#path}.new`, "create");
+      file.write(sector, 0);
+    } catch (error) {
+      file?.close();
+      if (!(error instanceof DiskFullError && fileSystem.exists(this.#path))) throw error;
+      if (file !== undefined) fileSystem.remove(file.path);
+      // Older versions wrote no padding, and a change of the length would not be atomic.
+      const { length } = readSmallFile(fileSystem, this.#path, MEMBER_BYTES_MAX);
+      if (length < bytes.length || length > SECTOR_BYTES) throw error;
+      file = fileSystem.open(this.#path, "read-write");
+      file.write(sector.subarray(0, length), 0);
+    }
     return file;
   }
 
-  #rename(): void {
-    const path = `${this.#directory}/${MEMBER_FILE}`;
-    this.#fileSystem.rename(`${path}.new`, path);
+  #publish(file: File): void {
+    file.close();
+    if (file.path !== this.#path) this.#fileSystem.rename(file.path, this.#path);
   }
 }
 

@@ -279,6 +279,11 @@ export class Compactor {
       this.schedule();
   }
 
+  /** Jobs that write no table need room for the manifest. Without this, each start on a full disk would end at such a job. */
+  get #mayEdit(): boolean {
+    return !this.#options.tables.isManifestKept || this.#room.hasRoomForRest(0);
+  }
+
   /** What is due and has room. */
   #next(): CompactionPick | undefined {
     if (this.#full?.leftOf(this.#options.tables.state.levels).length === 0) this.#endFull("ok");
@@ -340,7 +345,7 @@ export class Compactor {
     const due = this.#pickReclaimed() ?? this.#due();
     if (due?.kind !== "compact") {
       this.#room.noteNone();
-      return due;
+      return this.#mayEdit ? due : undefined;
     }
     const isDead = due.reason === "dead records";
     if (!isDead && this.#room.hasRoom(this.#outputBytes(due))) return due;
@@ -475,7 +480,7 @@ export class Compactor {
   }
 
   async #retire(): Promise<void> {
-    if (this.#retirable(this.#options.tables.state).length === 0) return;
+    if (this.#retirable(this.#options.tables.state).length === 0 || !this.#mayEdit) return;
     await this.#options.tables.apply((state) => {
       const retired = this.#retirable(state);
       return retired.length === 0 ? undefined : { added: [], removed: [], retired };

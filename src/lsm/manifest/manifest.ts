@@ -177,12 +177,18 @@ export class Manifest {
   #bytes: number;
   #rollBytes: number;
 
-  private constructor(fileSystem: FileSystem, directory: string, bytesMax: number, id: number) {
+  private constructor(
+    fileSystem: FileSystem,
+    directory: string,
+    bytesMax: number,
+    id: number,
+    mode: "create" | "read",
+  ) {
     this.#fileSystem = fileSystem;
     this.#directory = directory;
     this.#bytesMax = bytesMax;
     this.#id = id;
-    this.#file = fileSystem.open(`${directory}/${manifestName(id)}`, "create");
+    this.#file = fileSystem.open(`${directory}/${manifestName(id)}`, mode);
     this.#bytes = 0;
     this.#rollBytes = bytesMax;
   }
@@ -196,7 +202,7 @@ export class Manifest {
     directory: string,
     options: { id: number; state: VersionState; bytesMax: number },
   ): Manifest {
-    const manifest = new Manifest(fileSystem, directory, options.bytesMax, options.id);
+    const manifest = new Manifest(fileSystem, directory, options.bytesMax, options.id, "create");
     try {
       for (const file of manifest.#begin(options.state)) {
         if (file === "directory") fileSystem.syncDirectory(directory);
@@ -207,6 +213,22 @@ export class Manifest {
       throw error;
     }
     return manifest;
+  }
+
+  /** Keeps the current manifest `id` without a write. The first edit starts a new file, since this one may end with a torn edit. */
+  static keep(
+    fileSystem: FileSystem,
+    directory: string,
+    options: { id: number; bytesMax: number },
+  ): Manifest {
+    const manifest = new Manifest(fileSystem, directory, options.bytesMax, options.id, "read");
+    manifest.#bytes = Number.POSITIVE_INFINITY;
+    return manifest;
+  }
+
+  /** True from keep() until the first edit. */
+  get isKept(): boolean {
+    return this.#bytes === Number.POSITIVE_INFINITY;
   }
 
   get id(): number {

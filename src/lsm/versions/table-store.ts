@@ -94,7 +94,7 @@ export class TableStore {
     this.#nextTableId = state.nextTableId;
     const oldId = found?.id ?? 0;
     this.#manifest = this.#createManifest(oldId, state, handles);
-    this.#removeStrays(handles, oldId + 1);
+    this.#removeStrays(handles, this.#manifest.id);
   }
 
   get version(): Version {
@@ -103,6 +103,11 @@ export class TableStore {
 
   get state(): VersionState {
     return this.#version.state;
+  }
+
+  /** True if the start found no room for a manifest, and no edit has made one since. */
+  get isManifestKept(): boolean {
+    return this.#manifest.isKept;
   }
 
   get failure(): Error | undefined {
@@ -252,7 +257,7 @@ export class TableStore {
     });
   }
 
-  /** The manifest after `oldId`. On a full disk it gets the room of what was left behind, perhaps by what has filled it. */
+  /** The manifest after `oldId`. On a full disk it gets the room of stray files; if that is too little, the old one stays. */
   #createManifest(
     oldId: number,
     state: VersionState,
@@ -268,7 +273,12 @@ export class TableStore {
     // Tables that the last edit has removed are strays only once that edit cannot be lost.
     secureManifest(fileSystem, directory, oldId);
     this.#removeStrays(handles, oldId, true);
-    return Manifest.create(fileSystem, directory, options);
+    try {
+      return Manifest.create(fileSystem, directory, options);
+    } catch (error) {
+      if (!(error instanceof DiskFullError)) throw error;
+      return Manifest.keep(fileSystem, directory, { ...options, id: oldId });
+    }
   }
 
   /** `atOnce`: their room is needed now, and not when another thread has closed them. */

@@ -10,6 +10,7 @@
  * After it the directory is the checkpoint: the files are moved to their places, all others of
  * log and tables go, and INSTALL last. A start goes on with that wherever it was interrupted: a name that is not staged
  * any more has been moved. An INSTALL without files empties the directory. On a full disk it has no bytes, and so needs no block.
+ * It then counts only with the empty file checkpoint/DROP, so that a stray or truncated INSTALL removes nothing.
  *
  * Staged tables outlast an interruption, even a crash: the next checkpoint may have them, too. A file has the suffix ".part"
  * until it is whole and synced. The empty file FROM-<source> says in which writer's term the tables got their names.
@@ -48,6 +49,7 @@ import {
 
 export const STAGING = "checkpoint";
 export const INSTALLATION = "INSTALL";
+const DROP = `${STAGING}/DROP`;
 const SOURCE = "FROM-";
 const PARTIAL = ".part";
 const FORMAT = 1;
@@ -256,6 +258,8 @@ function switchTo(fileSystem: FileSystem, directory: string, files: readonly str
   } catch (error) {
     if (files.length > 0 || !(error instanceof DiskFullError)) throw error;
     file.truncate(0);
+    fileSystem.open(`${directory}/${DROP}`, "create").close();
+    fileSystem.syncDirectory(`${directory}/${STAGING}`);
   }
   file.sync();
   file.close();
@@ -295,9 +299,14 @@ export function discardStaged(fileSystem: FileSystem, directory: string): void {
 
 /** Ends an installation that has been decided, if there is one. Nothing may use the directory yet. */
 export function finishInstallation(fileSystem: FileSystem, directory: string): void {
+  const isDrop = fileSystem.exists(`${directory}/${DROP}`);
+  if (fileSystem.exists(`${directory}/${INSTALLATION}`)) replaceData(fileSystem, directory, isDrop);
+  if (isDrop) fileSystem.remove(`${directory}/${DROP}`);
+}
+
+function replaceData(fileSystem: FileSystem, directory: string, isDrop: boolean): void {
   const marker = `${directory}/${INSTALLATION}`;
-  if (!fileSystem.exists(marker)) return;
-  const files = readMarker(fileSystem, marker);
+  const files = readMarker(fileSystem, marker, isDrop);
   for (const path of files) {
     const staged = `${directory}/${STAGING}/${path.slice(path.indexOf("/") + 1)}`;
     if (fileSystem.exists(staged)) fileSystem.rename(staged, `${directory}/${path}`);
@@ -313,9 +322,9 @@ export function finishInstallation(fileSystem: FileSystem, directory: string): v
   fileSystem.syncDirectory(directory);
 }
 
-function readMarker(fileSystem: FileSystem, path: string): readonly string[] {
+function readMarker(fileSystem: FileSystem, path: string, isDrop: boolean): readonly string[] {
   const bytes = readSmallFile(fileSystem, path);
-  if (bytes.length === 0) return [];
+  if (isDrop && bytes.length === 0) return [];
   try {
     const { files, checksum } = schema.parse(JSON.parse(bytes.toString("utf8")));
     if (checksumOf(files) !== checksum) throw new Error("wrong checksum");

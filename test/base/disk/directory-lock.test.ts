@@ -156,3 +156,11 @@ test("DirectoryLock says why a directory cannot be locked", () => {
   const missing = path.join(root, "missing");
   expect(messageOf(() => DirectoryLock.acquire(missing))).toMatch(/^cannot lock .*missing: ENOENT/);
 });
+
+test("a directory is locked though the holder's name cannot be written", () => {
+  const target = directory();
+  fs.symlinkSync(path.join(target, "absent/file"), path.join(target, "LOCK.pid"));
+  const lock = DirectoryLock.acquire(target);
+  expect(messageOf(() => DirectoryLock.acquire(target))).toContain("in use by another process");
+  lock.release();
+});

@@ -2,7 +2,7 @@
 
 import { expect, test } from "bun:test";
 import type { FileSystem } from "../../../src/base/disk/file-system.ts";
-import { DiskFullError } from "../../../src/base/errors.ts";
+import { CorruptionError, DiskFullError } from "../../../src/base/errors.ts";
 import { MemoryAccount } from "../../../src/base/memory/memory-account.ts";
 import { StoreLog } from "../../../src/cluster/member/store-log.ts";
 import { InlineExecutor } from "../../../src/lsm/worker/storage-executor.ts";
@@ -224,6 +224,86 @@ test("a replica drops its data on a wholly full disk, whose room returns only af
   expect((await dropped).last).toBe(0);
   await replica.close();
   expect(fileSystem.openFiles).toBe(0);
+});
+
+/** A replica with one frame that has started on a wholly full disk, and the next frame. */
+async function startFull() {
+  const writer = await open(newDisk(), "always");
+  await lead(writer);
+  await write(writer, 0);
+  const frameAt = async (index: number) =>
+    Uint8Array.from((await writer.readFrames(index, index, 1))!.bytes);
+  const fileSystem = new MemoryFileSystem();
+  const before = await open(fileSystem, "always");
+  await before.appendFrames(await frameAt(1));
+  await before.close();
+  const frame = await frameAt(2);
+  await writer.close();
+  fileSystem.capacityBytes = 0;
+  const clock = new SimulatedClock(START_MS, true);
+  return { replica: await open(fileSystem, "always", undefined, clock), fileSystem, clock, frame };
+}
+
+test("a replica on a wholly full disk takes a frame only when there is room", async () => {
+  const { replica, fileSystem, clock, frame } = await startFull();
+  const waiting = replica.appendFrames(frame);
+  clock.advance(1000);
+  await settle();
+  expect(replica.standing.last).toBe(1);
+  fileSystem.capacityBytes = KIB * KIB;
+  clock.advance(1000);
+  await waiting;
+  expect([replica.standing.last, replica.abandonIfFull()]).toEqual([2, false]);
+  await replica.close();
+});
+
+test("a replica gives up a frame without room, so that a copy can replace its data", async () => {
+  const { replica, clock, frame } = await startFull();
+  const waiting = replica.appendFrames(frame);
+  expect(replica.abandonIfFull()).toBe(true);
+  clock.advance(1000);
+  await waiting;
+  expect(replica.standing.last).toBe(1);
+  await replica.close();
+});
+
+test("a start that finishes a drop waits for the room of the removed files", async () => {
+  const { replica, fileSystem, clock } = await startFull();
+  await replica.close();
+  for (const name of ["checkpoint/DROP", "INSTALL"])
+    fileSystem.open(`/data/${name}`, "create").close();
+  const opening = open(fileSystem, "always", undefined, clock);
+  await settle();
+  fileSystem.capacityBytes = KIB * KIB;
+  clock.advance(100);
+  const again = await opening;
+  expect(again.standing.last).toBe(0);
+  await again.close();
+});
+
+test("a crash at any step of a drop on a full disk leaves all data or none, and a stray INSTALL drops nothing", async () => {
+  const outcomes = new Set<number>();
+  for (let changes = 1, isDone = false; !isDone; changes++) {
+    const { replica, fileSystem } = await startFull();
+    await replica.close();
+    fileSystem.changesLeft = changes;
+    try {
+      dropData(fileSystem, "/data");
+      isDone = true;
+    } catch (error) {
+      expect(error).not.toBeInstanceOf(DiskFullError);
+    }
+    fileSystem.changesLeft = Number.POSITIVE_INFINITY;
+    fileSystem.capacityBytes = KIB * KIB;
+    fileSystem.open("/data/checkpoint/FROM-a", "create").close();
+    const again = await open(fileSystem, "always");
+    outcomes.add(again.standing.last);
+    await again.close();
+    fileSystem.open("/data/INSTALL", "create").close();
+    await expect(open(fileSystem, "always")).rejects.toThrow(CorruptionError);
+    expect(fileSystem.list("/data/tables")).toContain("CURRENT");
+  }
+  expect([...outcomes]).toEqual([1, 0]);
 });
 
 test("a replica that waits for room on its disk can be stopped", async () => {

@@ -69,6 +69,8 @@ describe("a promise", () => {
         expect(file.state.promise.leaseMs).toBeGreaterThanOrEqual(kept.leaseMs);
         expect(file.state.incarnation).toBe(1);
         let { promise } = file.state;
+        kept = promise;
+        machine.disk.foreignBytes = random.chance(0.5) ? Number.MAX_SAFE_INTEGER : 0;
         for (let count = random.below(4); count > 0; count--) {
           promise = { epoch: promise.epoch + random.between(0, 3), leaseMs: promise.leaseMs + 10 };
           const answered = promise;
@@ -80,7 +82,7 @@ describe("a promise", () => {
         }
         machine.scheduler.runUntilDone(() => false, random.below(12_000));
         host.isAlive = false;
-        machine.disk.losePower();
+        if (random.chance(0.5)) machine.disk.losePower();
       }
     }
     expect(answers).toBeGreaterThan(100);
@@ -157,14 +159,31 @@ test("frames speak for the node while it is a member, and no longer than its inc
   expect(again.state.marksFrom).toBeNull();
 });
 
-test("a start and a stop that change nothing need no room on the disk", async () => {
+test("a start, a promise and a stop need no room on the disk", async () => {
   const fileSystem = new MemoryFileSystem();
-  MemberFile.create(fileSystem, DIRECTORY, IDS).begin({ bootId: BOOT, isExposed: false });
-  fileSystem.capacityBytes = fileSystem.usedBytes;
+  MemberFile.create(fileSystem, DIRECTORY, IDS).begin({ bootId: BOOT, isExposed: true });
+  fileSystem.capacityBytes = 0;
   const file = MemberFile.open(fileSystem, DIRECTORY)!;
-  expect(file.begin({ bootId: BOOT, isExposed: false })).toBe(false);
+  expect(file.begin({ bootId: OTHER_BOOT, isExposed: true })).toBe(true);
+  const most = Number.MAX_SAFE_INTEGER;
+  await file.enter("b".repeat(40));
+  await file.persist({ epoch: most, leaseMs: most });
+  await file.setMarksFrom(most);
   await file.setExposed(false);
-  expect(() => file.begin({ bootId: OTHER_BOOT, isExposed: false })).toThrow(DiskFullError);
+  await file.setMarksFrom(null);
+  expect(MemberFile.open(fileSystem, DIRECTORY)!.state).toEqual(file.state);
+  expect([fileSystem.list(DIRECTORY), fileSystem.openFiles]).toEqual([[MEMBER_FILE], 0]);
+});
+
+test("the shorter file of an older version does not grow in place", async () => {
+  const fileSystem = new MemoryFileSystem();
+  const { state } = MemberFile.create(fileSystem, DIRECTORY, IDS);
+  fileSystem.open(PATH, "create").write(encodeMemberState(state), 0);
+  fileSystem.capacityBytes = fileSystem.usedBytes + 100;
+  const file = MemberFile.open(fileSystem, DIRECTORY)!;
+  file.begin({ bootId: BOOT, isExposed: false });
+  await expect(file.enter("b".repeat(40))).rejects.toThrow(DiskFullError);
+  expect(MemberFile.open(fileSystem, DIRECTORY)!.state).toEqual(state);
 });
 
 describe("the file", () => {
