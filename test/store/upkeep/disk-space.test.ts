@@ -1,5 +1,6 @@
 /** The order in which the holders of a shrinking disk give way. */
-import { expect, test } from "bun:test";
+import { expect, spyOn, test } from "bun:test";
+import { DiskError } from "../../../src/base/errors.ts";
 import { DISK_HOLDERS } from "../../../src/store/upkeep/disk-space.ts";
 import { MemoryFileSystem } from "../../support/memory-file-system.ts";
 import { openStore } from "../../support/store-parts.ts";
@@ -86,5 +87,19 @@ test("DiskSpace ends an export only if its space lets writes continue", async ()
     return endCount;
   });
   expect(counts).toEqual([0, 1]);
+  await store.close();
+});
+
+test("A disk that fails at a look by the clock ends the store in order", async () => {
+  const fileSystem = new MemoryFileSystem();
+  const fatal: Error[] = [];
+  const onFatal = (error: Error) => void fatal.push(error);
+  const { store } = await openStore({ ...memoryStoreOptions(fileSystem), onFatal });
+  const error = new DiskError("cannot stat file system", { path: "/data" });
+  spyOn(fileSystem, "freeBytes").mockImplementationOnce(() => {
+    throw error;
+  });
+  store.housekeeping.checkDisk();
+  expect(fatal).toEqual([error]);
   await store.close();
 });
