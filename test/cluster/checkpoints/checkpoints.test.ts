@@ -11,9 +11,11 @@ import { type BulkPort, Checkpoints } from "../../../src/cluster/checkpoints/che
 import type { InstallableCheckpoint } from "../../../src/cluster/member/replicated-log.ts";
 import type { SetMember } from "../../../src/cluster/member/set-member.ts";
 import type { Checkpoint } from "../../../src/store/directory/checkpoint.ts";
+import { CheckpointStaging } from "../../../src/store/directory/checkpoint-staging.ts";
 import type { Entry } from "../../crash/history.ts";
 import { World } from "../../store/replicated-nodes.ts";
 import { seededRandom } from "../../support/crash-states.ts";
+import { MemoryFileSystem } from "../../support/memory-file-system.ts";
 import { TracedFileSystem } from "../../support/traced-file-system.ts";
 import { CoordinatedWorld } from "../node/coordinated-world.ts";
 
@@ -462,4 +464,26 @@ test("A staged table that was damaged between two transfers is not installed", (
   expect([pair.installed, pair.staged, pair.fatal]).toEqual([0, [], []]);
   pair.a.offer(B);
   pair.until("installed", () => pair.installed === 1);
+});
+
+test("A node that was passed over in an earlier transfer gets no checkpoint unasked", () => {
+  const pair = new Pair({ freeBytes: 0 });
+  pair.a.offer(B);
+  pair.a.offer("c".repeat(40));
+  pair.pass(200);
+  pair.until("the silent node is given up", () => !pair.a.status.sending);
+  pair.a.offer(B);
+  pair.pass(200);
+  expect(pair.a.status.sending).toBeUndefined();
+});
+
+test("A checkpoint whose INSTALL finds no room removes no data", () => {
+  const fileSystem = new MemoryFileSystem();
+  const staging = new CheckpointStaging(fileSystem, DIRECTORY);
+  staging.tables = () => [];
+  for (const name of ["tables/old", "checkpoint/new"])
+    fileSystem.open(`${DIRECTORY}/${name}`, "create").close();
+  fileSystem.capacityBytes = 0;
+  expect(() => staging.install()).toThrow("no space left");
+  expect(fileSystem.list(`${DIRECTORY}/tables`)).toEqual(["old"]);
 });
