@@ -40,6 +40,7 @@ export type DiskOperation = "read" | "write" | "sync";
 
 /** Synchronous calls that the system's cache answers. */
 const CACHED_MICROS = 2;
+const SECTOR_BYTES = 512;
 
 export class SimDisk {
   readonly #random: SimRandom;
@@ -276,8 +277,7 @@ class MountedFile implements File {
   write(bytes: Uint8Array, position: number): void {
     if (!this.#host.isAlive) return;
     if (this.#disk.isCrashDue()) {
-      const part = this.#disk.partOf(bytes.length);
-      if (part > 0) this.#file.write(bytes.subarray(0, part), position);
+      this.#writePart(bytes, position, this.#disk.partOf(bytes.length));
       this.#disk.crash(this.#host);
       return;
     }
@@ -286,12 +286,21 @@ class MountedFile implements File {
     const isFull = growth > 0 && growth > this.#disk.freeBytes;
     if (isFull || this.#disk.shouldFail("write")) {
       const part = this.#disk.partOf(bytes.length - 1);
-      if (part > 0 && !isFull) this.#file.write(bytes.subarray(0, part), position);
+      if (!isFull) this.#writePart(bytes, position, part);
       if (isFull)
         throw new DiskFullError("cannot write: no space left on device", { path: this.path });
       throw errorOf("write", this.path);
     }
     this.#file.write(bytes, position);
+  }
+
+  /** Linux ends a write only between pages. This model ends it anywhere, unless it replaces a whole file of one sector. */
+  #writePart(bytes: Uint8Array, position: number, part: number): void {
+    const isAtomic =
+      position === 0 && bytes.length <= SECTOR_BYTES && bytes.length === this.#file.size();
+    if (isAtomic) {
+      if (2 * part > bytes.length) this.#file.write(bytes, 0);
+    } else if (part > 0) this.#file.write(bytes.subarray(0, part), position);
   }
 
   sync(): void {
