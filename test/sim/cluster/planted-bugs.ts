@@ -262,7 +262,7 @@ export const CLUSTER_BUGS: readonly ClusterBug[] = [
   },
   {
     name: "a move's last piece is the first one that is read after the freeze",
-    seed: 11,
+    seed: 9,
     file: "src/cluster/resharding/piece-reader.ts",
     correct:
       "const isLast = end.index >= (this.#options.frozenIndex() ?? Number.POSITIVE_INFINITY);",
