@@ -172,6 +172,7 @@ const spop = (context: CommandContext): void => {
     return;
   }
   for (let i = 0; i < taken; i++) {
+    set.saveIfMany();
     set.pick(random);
     reply.bulk(set.bytes, set.from, set.to);
     set.removePicked();

@@ -2,6 +2,7 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, spyOn, test } from "bun:test";
 import { HeldUnit } from "../../../src/execution/held-unit.ts";
 import { Jobs } from "../../../src/store/jobs/jobs.ts";
+import { Parts } from "../../../src/store/types/collections/parts.ts";
 import { SortedSet } from "../../../src/store/types/collections/sorted-set.ts";
 import { imageOf, StartingNode } from "../../migration/load/starting-node.ts";
 import { askValue, nextValue, RawConnection } from "../../support/raw-connection.ts";
@@ -94,6 +95,37 @@ test("a range goes at once if steps might repeat a long key too often for one wr
   expect(await ask("ZCARD", key)).toBe(COUNT - 4200);
 });
 
+test.each([
+  ["ZADD", "ZPOPMIN wide 4000", "ZRANGE wide 0 -1"],
+  ["SADD", "SPOP wide 4000", "SMEMBERS wide"],
+  ["RPUSH", "RPOP wide 10000", "LRANGE wide 0 -1"],
+])(
+  "after %s, %s holds a bounded number of changed pages",
+  async (add, pop, read) => {
+    const all = ranks(0, add === "RPUSH" ? 15_000 : 9000).map((at) => `m${at}`.padEnd(300, "."));
+    for (let from = 0; from < all.length; from += 100) {
+      const some = all.slice(from, from + 100);
+      await ask(`${add} wide`, ...some.flatMap((each) => (add === "ZADD" ? ["0", each] : [each])));
+    }
+    const { change, save } = Parts.prototype;
+    const changed = new Set();
+    let most = 0;
+    using _changes = spyOn(Parts.prototype, "change").mockImplementation(function (number, at) {
+      most = Math.max(most, changed.add(number).size);
+      return change.call(this, number, at);
+    });
+    using _saves = spyOn(Parts.prototype, "save").mockImplementation(function (version) {
+      changed.clear();
+      save.call(this, version);
+    });
+    const elements = [...(await ask(pop)), ...(await ask(read))].filter((each) => each !== "0");
+    await ask("DEL wide");
+    expect(most).toBeWithin(1000, 2100);
+    expect(elements.sort()).toEqual(all.sort());
+  },
+  120_000,
+);
+
 describe("with more than 65,536 members to remove", () => {
   beforeAll(() => fill("many", 141_000), 120_000);
 
@@ -108,7 +140,8 @@ describe("with more than 65,536 members to remove", () => {
   }, 120_000);
 
   test("a disk without room for a large write still lets a range go", async () => {
-    using _ = spyOn(node.fileSystem, "freeBytes").mockReturnValue(1 << 30);
+    // Merges stop at half of min-free-disk.
+    using _ = spyOn(node.fileSystem, "freeBytes").mockReturnValue(1.9 * 2 ** 30);
     await ask("CONFIG SET min-free-disk 2gb");
     const replies = [
       await ask("ZREMRANGEBYRANK z 0 4899"),

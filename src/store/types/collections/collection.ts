@@ -530,6 +530,11 @@ export abstract class Collection {
     page.operations.isComplete = false;
   }
 
+  /** Bounds the copies of pages that a long removal holds. The collection may be small afterwards. */
+  saveIfMany(): void {
+    if (this.root !== undefined && this.pages.hasManyChanges) this.save();
+  }
+
   #saveLarge(root: Root): void {
     const key = this.#key;
     const { records } = this.store;

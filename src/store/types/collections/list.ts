@@ -154,17 +154,20 @@ export class List extends Collection {
   }
 
   remove(index: number, count: number): void {
-    if (count === 0) return;
-    if (this.root === undefined) {
-      this.edit();
-      this.page.remove(index, count);
-      return;
+    for (let left = count; left > 0; ) {
+      this.saveIfMany();
+      left -= this.#removeInPage(index, left);
     }
-    for (let left = count; left > 0; ) left -= this.#removeInPage(this.root, index, left);
   }
 
   /** Removes up to `countMax` elements from `index` to the end of their page. Returns their number. */
-  #removeInPage(root: Root, index: number, countMax: number): number {
+  #removeInPage(index: number, countMax: number): number {
+    const { root } = this;
+    if (root === undefined) {
+      this.edit();
+      this.page.remove(index, countMax);
+      return countMax;
+    }
     const { first, last } = root;
     if (index === 0) this.#refill(first, "first");
     if (index === root.count - 1) this.#refill(last, "last");

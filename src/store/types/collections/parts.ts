@@ -7,6 +7,7 @@
  * Hot: a page in the log's memory is read where it lies, and copies of pages use the memory of earlier commands.
  */
 import { copyBytes, wordAt } from "../../../base/bytes/bytes.ts";
+import { notePassing } from "../../../base/memory/passing-buffer.ts";
 import { CommandError } from "../../../base/reply-errors.ts";
 import { ANY_WORD, NOT_PATCHED } from "../../records/patches.ts";
 import { NO_BYTES, NO_ROOM, PAGE_BYTES_MAX, Page, type PageContent } from "./page.ts";
@@ -71,6 +72,8 @@ const UNCHANGED = -2;
 const ANYWHERE = ANY_WORD;
 /** More changed parts than these are found by a map. */
 const SEARCHED_MAX = 16;
+/** So many changed parts take 4 to 8 MB. */
+const MANY_CHANGED = 2048;
 /** Room for more columns, beside what is asked for. */
 const SPARE_BYTES = 256;
 const NUMBER_BYTES = 4;
@@ -154,6 +157,7 @@ class Part {
   memoryFor(length: number): Buffer {
     if (this.#memory.length >= length + SPARE_BYTES) return this.#memory;
     const memory = Buffer.alloc(Math.max(MEMORY_BYTES_MIN, length + 2 * SPARE_BYTES));
+    notePassing(memory.length);
     if (memory.length <= KEPT_BYTES_MAX) this.#memory = memory;
     return memory;
   }
@@ -229,6 +233,11 @@ export class Parts {
   /** As that of PartRecords, less the parts that have changed already. It may be negative. */
   optionalCount(wanted: number): number {
     return this.#records.optionalCount(wanted) - this.#changedCount;
+  }
+
+  /** True if a command that can no longer fail should save before it changes more. */
+  get hasManyChanges(): boolean {
+    return this.#changedCount >= MANY_CHANGED;
   }
 
   /** As that of PartRecords. */

@@ -281,22 +281,27 @@ export class SortedSet extends NamedCollection {
     return low;
   }
 
-  /** Removes the members of ranks [rank, rank + count). */
+  /** Removes the members of ranks [rank, rank + count). It may save() in between. */
   remove(rank: number, count: number): void {
-    if (count === 0) return;
+    for (let left = count; left > 0; ) {
+      this.saveIfMany();
+      left -= this.#removeFromPage(rank, left);
+    }
+  }
+
+  /** Returns the number of members that it has removed. */
+  #removeFromPage(rank: number, count: number): number {
     if (this.root === undefined) {
       this.edit();
       this.page.remove(rank, count);
-      return;
+      return count;
     }
-    for (let left = count; left > 0; ) {
-      const { page, index } = this.#ordered.changeAt(rank);
-      const taken = Math.min(left, page.count - index);
-      for (let i = 0; i < taken; i++) this.#removeName(page, page.bodyAt(index + i));
-      this.#ordered.removeHere(taken);
-      left -= taken;
-    }
+    const { page, index } = this.#ordered.changeAt(rank);
+    const taken = Math.min(count, page.count - index);
+    for (let i = 0; i < taken; i++) this.#removeName(page, page.bodyAt(index + i));
+    this.#ordered.removeHere(taken);
     this.root.count = this.hashed.count;
+    return taken;
   }
 
   /** Removes the member of the key at offset `at` of a leaf from its hashed page. */
