@@ -6,7 +6,7 @@
  */
 
 import { assert } from "../../base/assert.ts";
-import { copyBytes, copyFewBytes } from "../../base/bytes/bytes.ts";
+import { copyBytes, copyFewBytes, copyOf, equalBytes } from "../../base/bytes/bytes.ts";
 import type { File } from "../../base/disk/file-system.ts";
 import { freeBuffer } from "../../base/memory/slab-pool.ts";
 import { Uint32List } from "../../base/memory/uint32-list.ts";
@@ -50,6 +50,16 @@ const WRITE_BUFFER_BYTES = 256 * 1024;
  */
 const UNSYNCED_BYTES_MAX = 1024 * 1024;
 const TIE_HEADER_BYTES = 12;
+/** The index repeats the key for each block of parts. Such a block grows to this many times the key, so that the index stays small. */
+const BLOCK_KEYS_MIN = 16;
+
+/** The index entry of a block that begins with the prefix that the one before it ends with. */
+interface Tie {
+  readonly block: number;
+  readonly hash: number;
+  readonly key: Uint8Array;
+  readonly subKey: Uint8Array;
+}
 
 export type TableOutput = Pick<File, "write" | "sync">;
 
@@ -73,7 +83,7 @@ export class TableBuilder {
   /** The order hashes that go with the fingerprints; the file keeps their low bytes. */
   readonly #fingerprintHashes = new Uint32List(4096);
   readonly #mixes = new Uint32List(4096);
-  readonly #ties: Uint8Array[] = [];
+  readonly #ties: Tie[] = [];
   /** The last record; its key and sub-key in memory of this builder, to check the order. */
   readonly #last = new RecordView();
   #lastBytes = new Uint8Array(1024);
@@ -93,7 +103,7 @@ export class TableBuilder {
     assert(options.filterBitsPerKey >= 0, "filter bits per key are negative");
     this.#file = file;
     this.#options = options;
-    this.#block = new BlockBuilder(options.blockBytes);
+    this.#block = new BlockBuilder(BLOCK_BYTES_MAX);
     this.#packer = new BlockPacker(options);
     this.#names = (options.format ?? 1) >= NAMES_FORMAT ? new NameBlocks(options) : undefined;
   }
@@ -125,7 +135,10 @@ export class TableBuilder {
       this.#mixes.push(filterMix(record.slot, record.hash));
     }
     const bytes = bodyBytes(record);
-    if (!this.#block.fits(bytes, position, this.#options.blockBytes)) this.#closeBlock();
+    const tieBytes = samePosition ? record.keyEnd - record.keyStart : 0;
+    const leastBytes = Math.min(BLOCK_BYTES_MAX, BLOCK_KEYS_MIN * tieBytes);
+    if (!this.#block.fits(bytes, position, Math.max(leastBytes, this.#options.blockBytes)))
+      this.#closeBlock();
     if (this.#block.count === 0) this.#beginBlock(record);
     this.#block.add(record, bytes, position);
     if (record.subKeyStart === record.subKeyEnd) {
@@ -224,7 +237,7 @@ export class TableBuilder {
     const block = this.#firstPrefixes.length;
     const prefix = prefixOf(record.slot, record.hash);
     const tie = block > 0 && prefixOf(this.#last.slot, this.#last.hash) === prefix;
-    if (tie) this.#ties.push(encodeTie(block, record));
+    if (tie) this.#ties.push(tieOf(block, record, this.#ties.at(-1)?.key));
     this.#firstPrefixes.push(prefix);
     this.#firstFingerprints.push(this.#fingerprints.length);
   }
@@ -306,7 +319,7 @@ export class TableBuilder {
   #indexSection(): Uint8Array {
     const blocks = this.#firstPrefixes.length;
     let tieBytes = 0;
-    for (const tie of this.#ties) tieBytes += tie.length;
+    for (const tie of this.#ties) tieBytes += TIE_HEADER_BYTES + tie.key.length + tie.subKey.length;
     const words = new Uint32Array(2 * blocks + 1);
     words.set(this.#firstPrefixes.view());
     words.set(this.#blockOffsets.view(), blocks);
@@ -314,9 +327,15 @@ export class TableBuilder {
     const section = new Uint8Array(words.byteLength + tieBytes);
     section.set(new Uint8Array(words.buffer));
     let at = words.byteLength;
-    for (const tie of this.#ties) {
-      section.set(tie, at);
-      at += tie.length;
+    const view = new DataView(section.buffer);
+    for (const { block, hash, key, subKey } of this.#ties) {
+      view.setUint32(at, block, true);
+      view.setUint32(at + 4, hash, true);
+      view.setUint16(at + 8, key.length, true);
+      view.setUint16(at + 10, subKey.length, true);
+      section.set(key, at + TIE_HEADER_BYTES);
+      section.set(subKey, at + TIE_HEADER_BYTES + key.length);
+      at += TIE_HEADER_BYTES + key.length + subKey.length;
     }
     return section;
   }
@@ -349,17 +368,12 @@ export class TableBuilder {
   }
 }
 
-/** The index entry of a block that begins with the prefix that the one before it ends with. */
-function encodeTie(block: number, record: RecordView): Uint8Array {
-  const keyBytes = record.keyEnd - record.keyStart;
-  const subKeyBytes = record.subKeyEnd - record.subKeyStart;
-  const tie = new Uint8Array(TIE_HEADER_BYTES + keyBytes + subKeyBytes);
-  const view = new DataView(tie.buffer);
-  view.setUint32(0, block, true);
-  view.setUint32(4, record.hash, true);
-  view.setUint16(8, keyBytes, true);
-  view.setUint16(10, subKeyBytes, true);
-  copyBytes(record.bytes, record.keyStart, record.keyEnd, tie, TIE_HEADER_BYTES);
-  copyBytes(record.bytes, record.subKeyStart, record.subKeyEnd, tie, TIE_HEADER_BYTES + keyBytes);
-  return tie;
+/** The ties of one key share its copy. */
+function tieOf(block: number, record: RecordView, lastKey: Uint8Array | undefined): Tie {
+  const { bytes, hash, keyStart, keyEnd } = record;
+  const isSameKey =
+    lastKey?.length === keyEnd - keyStart &&
+    equalBytes(bytes, keyStart, lastKey, 0, lastKey.length);
+  const key = isSameKey ? lastKey : copyOf(bytes.subarray(keyStart, keyEnd));
+  return { block, hash, key, subKey: copyOf(bytes.subarray(record.subKeyStart, record.subKeyEnd)) };
 }

@@ -376,3 +376,24 @@ describe("cold reads", () => {
     expect(cache.counters.locationBytes).toBe(0);
   });
 });
+
+test("the parts of long keys leave the index small, and are all found", () => {
+  const records = ["a", "b"].flatMap((last) =>
+    Array.from({ length: 300 }, (_, part) =>
+      plain({
+        key: last.padStart(2000, "k"),
+        subKey: `part${1000 + part}`,
+        type: RecordType.CHUNK,
+        value: `${part}`.padEnd(200),
+      }),
+    ),
+  );
+  const { file, properties } = buildTable(records, { compression: "none" });
+  expect(properties.fileBytes / properties.dataBytes).toBeLessThan(1.1);
+  const table = openTable(file);
+  const found = new RecordView();
+  for (const record of records) {
+    expect(table.find(queryOf(record), found)).toBe(FindStatus.FOUND);
+    expect(plainOf(found)).toEqual(record);
+  }
+});
