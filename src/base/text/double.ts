@@ -58,6 +58,10 @@ export const doubleAt = (bytes: Buffer, start: number, end: number): number => {
   return first > start ? -value : value;
 };
 
+/** Returns true if a text that doubleAt() reads as 0 means another number, as `1e-400` does. */
+export const isUnderflow = (bytes: Buffer, start: number, end: number): boolean =>
+  end - start >= "1e-400".length && /^[+-]?[0.]*[1-9]/.test(bytes.toString("latin1", start, end));
+
 /** Formats as printf's %.17g, as Redis 7.0 does for scores. */
 export function formatDouble(value: number): string {
   if (!Number.isFinite(value)) return value > 0 ? "inf" : "-inf";

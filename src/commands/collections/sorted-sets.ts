@@ -188,7 +188,9 @@ const addSeveral = (context: CommandContext): void => {
 };
 
 const zincrby = (context: CommandContext): void => {
-  if (!addOne(context, INCREMENT)) context.reply.error(NOT_A_FLOAT);
+  if (addOne(context, INCREMENT)) return;
+  // Redis reads the options of ZADD here, too.
+  context.reply.error(addOptions(context).first > 2 ? SYNTAX_ERROR : NOT_A_FLOAT);
 };
 
 const zrem = (context: CommandContext): void => {

@@ -1,5 +1,5 @@
 /** Shared by the commands of all collections: selecting keys, floats, random elements, HSCAN and its relatives. */
-import { doubleAt, FLOAT_BYTES_MAX } from "../../base/text/double.ts";
+import { doubleAt, FLOAT_BYTES_MAX, isUnderflow } from "../../base/text/double.ts";
 import { Glob } from "../../base/text/glob.ts";
 import { INT64_MAX } from "../../base/text/integer.ts";
 import {
@@ -110,6 +110,8 @@ export function collectionKeysFit(context: CommandContext, first: number, end: n
 export const doubleArgument = ({ request }: CommandContext, index: number): number | undefined => {
   if (request.byteLength(index) > FLOAT_BYTES_MAX) return undefined;
   const value = doubleAt(request.bytes, request.starts[index]!, request.ends[index]!);
+  if (value === 0 && isUnderflow(request.bytes, request.starts[index]!, request.ends[index]!))
+    return undefined;
   return Number.isNaN(value) ? undefined : value;
 };
 
