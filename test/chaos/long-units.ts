@@ -1,5 +1,5 @@
 /**
- * Held units, wide units, long members, JSON documents, Bloom filters and search during a campaign. Each ledger is a few keys of one slot, with a writer and two readers.
+ * Held units, wide units, long members and ranges, JSON documents, Bloom filters and search during a campaign. Each ledger is a few keys of one slot, with a writer and two readers.
  *
  *     a write   raises the ledger's generation, stamps all its keys with that, and adds a receipt; slowly, widely or in parts
  *     a read    compares all stamps, and returns the generation. One reader has said READONLY, so a replica reads by itself
@@ -70,6 +70,17 @@ const READ_MODULES = `
 
 const CREATE_INDEX =
   "FT._CREATEIFNX ledgers ON JSON PREFIX 1 ledger: SCHEMA $.n AS n NUMERIC".split(" ");
+
+/** The first removal is long enough to go in steps. A member that stayed would show in every read. */
+const REMOVE_RANGES = `
+  for from = 0, 8000, 500 do
+    local words = {}
+    for i = from + 1, from + 500 do words[#words + 1] = i; words[#words + 1] = i end
+    redis.call('zadd', KEYS[4], unpack(words))
+  end
+  redis.call('zremrangebyscore', KEYS[4], 1, 4100)
+  redis.call('zpopmax', KEYS[4], 400)
+  redis.call('zremrangebyrank', KEYS[4], -4000, -1)`;
 
 const WRITE = `${PRELUDE}
   local n = redis.call('incr', KEYS[1])
@@ -174,7 +185,8 @@ export class LongUnits {
     const { random } = this.#options;
     const receipt = ledger.outcomes.push("unknown") - 1;
     const texts = random.chance(0.4) ? WIDE_TEXTS : "1";
-    const source = this.#options.hasModules ? WRITE_MODULES + WRITE : WRITE;
+    const modules = this.#options.hasModules ? WRITE_MODULES : "";
+    const source = modules + (random.chance(0.2) ? REMOVE_RANGES : "") + WRITE;
     const script = ledger.script("EVAL", source, this.#chooseLoops(), texts, `${receipt}`);
     const inParts = [["MULTI"], ["SADD", ledger.keys[5]!, ...MANY], script, ["EXEC"]];
     const before = ledger.generation;

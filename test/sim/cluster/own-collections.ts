@@ -30,6 +30,13 @@ call('XACK', key, 'g', second, third)
 call('XDELEX', key, 'ACKED', 'IDS', 2, second, kept)
 return call('XTRIM', key, 'MAXLEN', 0, 'ACKED')`;
 
+/** Adds a member after some pages of others, which it removes again. */
+const RANGE_WORK = `for i = 1, 40 do redis.call('ZADD', KEYS[1], -i, ARGV[2] .. -i) end
+redis.call('ZADD', KEYS[1], ARGV[1], ARGV[2])
+redis.call('ZPOPMIN', KEYS[1], 3)
+return redis.call('ZREMRANGEBYSCORE', KEYS[1], '-inf', -1)`;
+const RANGE_WORK_EVERY = 32;
+
 const ADD_MEMBER = `redis.call('JSON.SET', KEYS[1], '$', '{}', 'NX')
 return redis.call('JSON.SET', KEYS[1], ARGV[1], ARGV[2])`;
 /** The second layer outgrows the filter's record. */
@@ -58,7 +65,10 @@ const TYPES: readonly CollectionType[] = [
     elementsOf: (reply) => reply.toSorted(),
   },
   {
-    add: (key, element, number) => ["ZADD", key, `${number}`, element],
+    add: (key, element, number) =>
+      number % RANGE_WORK_EVERY === 0
+        ? ["EVAL", RANGE_WORK, "1", key, `${number}`, element]
+        : ["ZADD", key, `${number}`, element],
     read: (key) => ["ZRANGE", key, "0", "-1"],
     elementsOf: (reply) => reply,
   },
