@@ -71,7 +71,13 @@ interface LargeOptions {
 async function large(options: LargeOptions): Promise<number> {
   const workspace = await Workspace.open(options);
   const settings = { fsync: "everysec", maxmemory: options.maxmemory } as const;
-  const server = await workspace.start(targetKind(options.target), settings);
+  const kind = targetKind(options.target);
+  // The warm-up takes seconds, and varies by more than the time of a replay.
+  const flags = options.target === undefined ? ["--engine-warm-up-ms", "0"] : [];
+  const server = await workspace.start(
+    { ...kind, commandLine: (launch) => [...kind.commandLine(launch), ...flags] },
+    settings,
+  );
   const run = new LargeRun(options, server);
   const result = await run.all();
   await server.stop();

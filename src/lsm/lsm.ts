@@ -195,7 +195,7 @@ export class Lsm {
   }
 
   /** Called after maxmemory has changed. All parts share the one object of tuning. */
-  retune(sizes: Pick<LsmTuning, "levelBaseBytes" | "tableMemoryBytes">): void {
+  retune(sizes: Pick<LsmTuning, "levelBaseBytes" | "onlyLevelBytes" | "tableMemoryBytes">): void {
     Object.assign(this.#tuning, sizes);
   }
 

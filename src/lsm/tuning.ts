@@ -29,8 +29,10 @@ export interface LsmTuning {
   /** Bytes of pending merges from which writers are slowed, and at which the pressure is full. */
   readonly pendingSlowBytes: number;
   readonly pendingFullBytes: number;
-  /** The last level is the only one below level 0 until it is larger than this. */
+  /** A base level that grows beyond this gets a level above it. */
   readonly levelBaseBytes: number;
+  /** A last level of up to this size is the base level, even if it exceeds `levelBaseBytes`. */
+  readonly onlyLevelBytes: number;
   readonly levelMultiplier: number;
   readonly targetTableBytes: number;
   /** Parts of the key space that level 0 is merged in: a power of two. */
@@ -66,6 +68,7 @@ export const DEFAULT_TUNING: LsmTuning = {
   pendingSlowBytes: 8 * 1024 * MIB,
   pendingFullBytes: 32 * 1024 * MIB,
   levelBaseBytes: 1536 * MIB,
+  onlyLevelBytes: 0,
   levelMultiplier: 10,
   targetTableBytes: 32 * MIB,
   partitions: 4,
@@ -97,6 +100,7 @@ export const TUNING_BOUNDS: Readonly<Record<NumberName, readonly [number, number
   pendingSlowBytes: [KIB, 2 ** 50],
   pendingFullBytes: [2 * KIB, 2 ** 50],
   levelBaseBytes: [KIB, 2 ** 45],
+  onlyLevelBytes: [0, 2 ** 45],
   levelMultiplier: [2, 100],
   targetTableBytes: [KIB, 1024 * MIB],
   partitions: [1, 64],

@@ -143,8 +143,12 @@ export class MemoryKeeper {
         valueBytesMax,
         unitBytesMax: isAlone ? alone : unitBytesMaxOf(alone, segments.arenas.segmentBytes),
       });
-      const { levelBaseBytes, tableMemoryBytes } = plan.tuning;
-      caches.retune({ levelBaseBytes: levelBaseBytes!, tableMemoryBytes: tableMemoryBytes! });
+      const { levelBaseBytes, onlyLevelBytes, tableMemoryBytes } = plan.tuning;
+      caches.retune({
+        levelBaseBytes: levelBaseBytes!,
+        onlyLevelBytes: onlyLevelBytes!,
+        tableMemoryBytes: tableMemoryBytes!,
+      });
       this.#indexSteps = caches.shrinkIndex(this.#ownSegmentCount);
       this.#followPlan();
     } else this.#sizeCaches();

@@ -85,10 +85,17 @@ export function sketchBytesOf(config: Config): number {
   return Math.min(SKETCH_BYTES_MAX, 2 ** Math.floor(Math.log2(config.memoryBytes * SKETCH_SHARE)));
 }
 
-/** A merge of level 0 rewrites the base level. So the small flushes of a small log need a small one. */
-function levelBaseBytesOf(budget: number): number {
+/**
+ * A merge of level 0 rewrites the base level. So the small flushes of a small log need a small one. A second level pays only from
+ * twice that size on, since each rest merges it away again (`bench large`).
+ */
+function levelSizesOf(config: Config, budget: number): Partial<LsmTuning> {
+  const ownBytes = config.get("engine-level-base-bytes");
   const bytes = Math.max(LEVEL_BASE_BYTES_MIN, 2 * (budget - RUNTIME_BYTES));
-  return Math.min(DEFAULT_TUNING.levelBaseBytes, bytes);
+  return {
+    levelBaseBytes: ownBytes || Math.min(DEFAULT_TUNING.levelBaseBytes, bytes),
+    onlyLevelBytes: ownBytes || Math.min(DEFAULT_TUNING.levelBaseBytes, 2 * bytes),
+  };
 }
 
 /** Direct reads would keep a page cache empty that could hold most of the tables. */
@@ -110,7 +117,7 @@ function engineTuning(config: Config, budget: number): Partial<LsmTuning> {
     filterBitsPerKey: config.get("engine-bloom-bits"),
     unsyncedBytesMax: config.get("appendfsync") === "always" ? undefined : LONG_SYNC_STEP_BYTES,
     level0Trigger: config.get("engine-level0-trigger"),
-    levelBaseBytes: config.get("engine-level-base-bytes") || levelBaseBytesOf(budget),
+    ...levelSizesOf(config, budget),
     burstBytes: hasOwnLevels ? 0 : DEFAULT_TUNING.burstBytes,
     targetTableBytes: config.get("engine-table-bytes") || DEFAULT_TUNING.targetTableBytes,
     compactionBytesPerSecond: config.get("engine-compaction-rate"),

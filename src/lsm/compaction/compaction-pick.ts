@@ -17,6 +17,7 @@ export interface PickerTuning {
   /** Overlapping flushes in level 0 that are merged at any price. */
   readonly level0DepthMax: number;
   readonly levelBaseBytes: number;
+  readonly onlyLevelBytes: number;
   readonly levelMultiplier: number;
   readonly targetTableBytes: number;
 }

@@ -30,6 +30,7 @@ export function levelTargets(levels: Levels, tuning: PickerTuning): number[] {
   }
   let target = largest;
   targets[LEVEL_COUNT - 1] = Number.POSITIVE_INFINITY;
+  if (largest <= tuning.onlyLevelBytes) return targets;
   for (let level = LEVEL_COUNT - 2; level > 0 && target > tuning.levelBaseBytes; level--) {
     target /= tuning.levelMultiplier;
     targets[level] = target;

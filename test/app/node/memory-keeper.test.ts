@@ -10,8 +10,10 @@ import { newSpareList } from "../../../src/base/memory/slab-pool.ts";
 import { SwappedMemory } from "../../../src/base/memory/swapped-memory.ts";
 import { Refusal } from "../../../src/base/reply-errors.ts";
 import { Config } from "../../../src/config/config.ts";
+import { baseLevel } from "../../../src/lsm/compaction/level-shape.ts";
 import { Lsm } from "../../../src/lsm/lsm.ts";
 import type { TableMemory } from "../../../src/lsm/table/table-memory.ts";
+import { DEFAULT_TUNING } from "../../../src/lsm/tuning.ts";
 import { Spiller } from "../../../src/server/session/spiller.ts";
 import { openStore } from "../../../src/store/open-store.ts";
 import { memoryStoreOptions } from "../../store/memory-store.ts";
@@ -296,6 +298,9 @@ test("filters, levels, the memtable's index and the Worker follow a lower maxmem
   expect(await kept.look(150, 20)).toBe(51);
   expect(kept.store.statistics.memory.memtable).toBe(8 * MIB);
   expect(retune.mock.lastCall![0].levelBaseBytes).toBe(256 * MIB);
+  const tuning = { ...DEFAULT_TUNING, ...retune.mock.lastCall![0] };
+  const baseOf = (size) => baseLevel([[], [], [], [], [], [], [{ bytes: size * MIB }]], tuning);
+  expect([500, 600, 3000].map(baseOf)).toEqual([6, 5, 4]);
   expect(kept.executor.limitMemory.mock.calls).toEqual([[256 * MIB]]);
 });
 
