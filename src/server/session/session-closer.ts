@@ -89,10 +89,10 @@ export class SessionCloser {
   /** Calls that method of the socket. */
   end(how: "end" | "terminate"): void {
     const session = this.#session;
-    const { socket, reader, descriptor } = session;
+    const { socket, descriptor } = session;
     if (session.link === "lost") this.close();
     if (session.link === "closed") return;
-    if (how === "end" && session.link === "open" && reader.isBehind) dropLastBytes(descriptor);
+    if (how === "end" && session.link === "open") dropLastBytes(descriptor);
     session.link = "ending";
     socket[how]();
   }
