@@ -6,6 +6,7 @@
  *                     └─ edit() ─► change ─► save(): a patch, new records, or a tombstone when it is empty
  *
  * Nothing reaches the log before save(). So a command that finds out late that it cannot run ends without a trace.
+ * Only a removal from thousands of pages saves by itself, so a command checks everything before one.
  *
  * Hot: open and save allocate nothing, unless the collection changes its form.
  */
