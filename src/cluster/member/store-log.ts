@@ -100,6 +100,7 @@ export class StoreLog implements ReplicatedLog {
     const taken = this.#appendIfRoom(bytes);
     // The rest is appended after this event, when the borrowed bytes are no longer valid: copy it.
     if (taken < bytes.length) return this.#appendRest(takeCopy(bytes.subarray(taken)));
+    return this.store.housekeeping.throttle.chargeReceived(taken);
   }
 
   appendEpochStart(epoch: number): void | Promise<void> {

@@ -89,6 +89,7 @@ export class Segments {
   #group = 0;
   readonly #waiters: (() => void)[] = [];
   #flushBeganMs = 0;
+  #lastFlushMs = 0;
   #failure: Error | undefined = undefined;
   /** True while a replica indexes frames in slices. */
   isIndexing = false;
@@ -166,6 +167,12 @@ export class Segments {
     if (this.#flushing === undefined || this.#isClosing) return false;
     const free = this.#freeArenas;
     return free * RESERVE_DIVISOR < free + this.unflushed.length;
+  }
+
+  /** The duration of the last flush, or of the current one if that is longer. */
+  get flushMs(): number {
+    const runningMs = this.isFlushing ? this.#parts.clock.monotonicMs() - this.#flushBeganMs : 0;
+    return Math.max(this.#lastFlushMs, runningMs);
   }
 
   /** The rate of the log at which the free arenas last until the current flush ends; Infinity if enough are free. */
@@ -622,6 +629,7 @@ export class Segments {
 
   #finish(hadRoom: boolean): void {
     this.#flushing = undefined;
+    this.#lastFlushMs = this.#parts.clock.monotonicMs() - this.#flushBeganMs;
     this.#isDiskFull = !hadRoom;
     this.#parts.onFlushed(hadRoom);
     this.#retireWide();

@@ -5,7 +5,11 @@
  *   - the rate at which the free arenas last until the flush ends (log/flush-pace.ts)
  *   - the rate at which a replica set gets its lacking member (cluster/checkpoints/healing.ts)
  *   - the rate that eviction allows. Only this one reaches 0, when the data is at its limit.
+ *
+ * A replica keeps to the second rate while its flushes are slow. If it took no frame until a flush ends, its set would drop it
+ * or lose the quorum (`bench lifecycle`).
  */
+import { sleep } from "../../base/clock.ts";
 import type { SlowCause, StoreOptions } from "../store-options.ts";
 import type { StoreParts } from "../store-parts.ts";
 import { MergePace } from "./merge-pace.ts";
@@ -19,12 +23,17 @@ const SLOWED_SHARE = 0.1;
 const REPORT_MS = 60_000;
 /** Time without slowed writers until the end is reported. */
 const CALM_MS = 10_000;
+/** A replica can wait for the end of a shorter flush. */
+const SLOW_FLUSH_MS = 1500;
+/** A replica's waits are few, since the writer has to send the frames again that arrive meanwhile. */
+const REPLICA_WAIT_MS_MIN = 200;
+const REPLICA_WAIT_MS_MAX = 1000;
 
 export interface ThrottleParts {
   readonly options: Pick<StoreOptions, "clock" | "onSlowed">;
   readonly log: Pick<StoreParts["log"], "writtenBytes">;
   readonly lsm: Pick<StoreParts["lsm"], "debt" | "hasDamage" | "lacksRoom">;
-  readonly segments: Pick<StoreParts["segments"], "allowedBytesPerMs" | "stallCount">;
+  readonly segments: Pick<StoreParts["segments"], "allowedBytesPerMs" | "flushMs" | "stallCount">;
 }
 
 export interface ThrottledStore {
@@ -50,6 +59,8 @@ export class Throttle {
   #cause: SlowCause = "compaction";
   #slowedBytesPerSecond = 0;
   #lastLook: { readonly atMs: number; readonly writtenBytes: number; readonly waitedMs: number };
+  /** The time at which a replica has paid for the frames that it has taken. */
+  #paidAtMs = 0;
   #slowedAtMs = 0;
   #reportedAtMs = Number.NEGATIVE_INFINITY;
   #isReported = false;
@@ -118,6 +129,17 @@ export class Throttle {
     this.#sliceBytes += bytes;
     if (this.#slices.charge(bytes)) this.#noteWait(this.#sliceRate);
     return this.#slices.wait;
+  }
+
+  /** Called after a replica has appended frames. Returns the wait before the next ones. */
+  chargeReceived(bytes: number): Promise<void> | undefined {
+    const { options, segments } = this.#parts;
+    if (segments.flushMs < SLOW_FLUSH_MS) return undefined;
+    const nowMs = options.clock.monotonicMs();
+    const owedMs = Math.max(0, this.#paidAtMs - nowMs) + bytes / segments.allowedBytesPerMs;
+    const waitMs = Math.min(REPLICA_WAIT_MS_MAX, owedMs);
+    this.#paidAtMs = nowMs + waitMs;
+    return waitMs >= REPLICA_WAIT_MS_MIN ? sleep(options.clock, Math.floor(waitMs)) : undefined;
   }
 
   #noteWait(rate: number): void {
