@@ -7,7 +7,8 @@
  * A run is long, so it continues after a violation where it can, and fails at its end.
  */
 import { randomBytes } from "node:crypto";
-import { mkdirSync, readFileSync, rmSync, statfsSync } from "node:fs";
+import { mkdirSync, readFileSync, statfsSync } from "node:fs";
+import { rm } from "node:fs/promises";
 import { healingText, readHealing } from "../../src/base/slots/healing-report.ts";
 import { bytesText } from "../../src/base/text/figures.ts";
 import { command, encodeCommand, info, pipeline } from "../client.ts";
@@ -216,7 +217,7 @@ class Lifecycle {
     const writer = await this.#writer();
     const replica = this.#group.processes.find((node) => node !== writer)!;
     await replica.crash();
-    rmSync(replica.options.directory, { recursive: true });
+    await rm(replica.options.directory, { recursive: true });
     mkdirSync(replica.options.directory);
     await replica.launch(PHASE_MS_MAX);
     await this.#untilWhole();
