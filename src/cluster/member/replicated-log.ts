@@ -4,7 +4,7 @@
  *     append*, truncateAfter, commit, lead, follow, install     in the order of the calls, each after the one before is done
  *     readFrames, sync, retain                                  at any time
  *
- * Calls that return a promise may wait for an arena, for the disk, or for a store that opens. A disk failure is final. It is
+ * Calls that return a promise may wait for a flush, for the disk, or for a store that opens. A disk failure is final. It is
  * reported to the maker of the log, not through this interface.
  */
 import type { CheckpointStaging } from "../../store/directory/checkpoint-staging.ts";
@@ -45,7 +45,11 @@ export interface ReplicatedLog {
   bind(events: LogEvents): void;
 
   /** Appends frames of another node, which are borrowed. REQUIRES: they continue the log, by their headers. */
-  appendFrames(frames: Uint8Array): void | Promise<void>;
+  appendFrames(
+    frames: Uint8Array,
+    /** Whether the log may then wait for up to a second, to keep to the rate of slow flushes. */
+    isPaced?: boolean,
+  ): void | Promise<void>;
   /** Appends the empty frame that begins an epoch of this node. */
   appendEpochStart(epoch: number): void | Promise<void>;
   /** Drops all frames after `last`. Resolves when that is durable. */

@@ -6,7 +6,7 @@
  *                                                                         └─► WorkQueue: everything that the log does
  *
  * The core treats an action of the log as done when it has asked for it. Usually that is true. While the log has to wait
- * (for an arena, a truncation, or a store that opens after a step-down), further actions queue behind it in order. Frames
+ * (for a flush, a truncation, or a store that opens after a step-down), further actions queue behind it in order. Frames
  * that arrive meanwhile are dropped, and the core gets their message as a heartbeat; the writer sends them again.
  *
  * A sync belongs to the log's generation at its start. The log reaches the core's generation only after the truncation that
@@ -482,8 +482,10 @@ export class SetMember {
 
   #append(frames: Uint8Array): void {
     const { log } = this.#options;
+    // A claimant fetches at full speed, since its set has no writer meanwhile.
+    const isPaced = this.role === "replica";
     const bytes = this.#work.isBusy ? takeCopy(frames) : frames;
-    this.#work.add(() => log.appendFrames(bytes));
+    this.#work.add(() => log.appendFrames(bytes, isPaced));
   }
 
   async #truncate(last: number, generation: number): Promise<void> {

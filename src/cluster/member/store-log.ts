@@ -94,13 +94,13 @@ export class StoreLog implements ReplicatedLog {
     this.#listener.events = events;
   }
 
-  appendFrames(frames: Uint8Array): void | Promise<void> {
+  appendFrames(frames: Uint8Array, isPaced = false): void | Promise<void> {
     if (this.#isAbandoned) return;
     const bytes = Buffer.from(frames.buffer, frames.byteOffset, frames.length);
     const taken = this.#appendIfRoom(bytes);
     // The rest is appended after this event, when the borrowed bytes are no longer valid: copy it.
     if (taken < bytes.length) return this.#appendRest(takeCopy(bytes.subarray(taken)));
-    return this.store.housekeeping.throttle.chargeReceived(taken);
+    if (isPaced) return this.store.housekeeping.throttle.chargeReceived(taken);
   }
 
   appendEpochStart(epoch: number): void | Promise<void> {

@@ -25,7 +25,7 @@ const REPORT_MS = 60_000;
 const CALM_MS = 10_000;
 /** A replica can wait for the end of a shorter flush. */
 const SLOW_FLUSH_MS = 1500;
-/** A replica's waits are few, since the writer has to send the frames again that arrive meanwhile. */
+/** A replica's waits are few, since the writer has to resend the frames that arrive meanwhile. */
 const REPLICA_WAIT_MS_MIN = 200;
 const REPLICA_WAIT_MS_MAX = 1000;
 

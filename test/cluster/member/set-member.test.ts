@@ -1,5 +1,5 @@
 /** The driver of a core: what it does with a log that waits, with long batches, with syncs of another generation. */
-import { describe, expect, test } from "bun:test";
+import { describe, expect, spyOn, test } from "bun:test";
 import { replicaSetDocument } from "../../../src/cluster/coordination/documents.ts";
 import { setPath } from "../../../src/cluster/coordination/paths.ts";
 import type {
@@ -231,6 +231,15 @@ describe("a replica", () => {
     expect(world.lastSent).toMatchObject({ type: "append-ack", matched: 3, durable: 3 });
     world.append(4, 3, { commit: 2 });
     expect(world.log.done).toEqual(["append to 3", "commit 2"]);
+  });
+
+  test("lets its log pace the frames only while it claims no epoch", () => {
+    const world = replica();
+    const appends = spyOn(world.log, "appendFrames");
+    world.append(1, 1);
+    Object.defineProperty(world.member, "role", { value: "claimant" });
+    world.append(2, 2);
+    expect(appends.mock.calls.map(([, isPaced]) => isPaced)).toEqual([true, false]);
   });
 
   test("takes no frames while its log waits, and does what is behind them in order", () => {

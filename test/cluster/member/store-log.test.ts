@@ -196,44 +196,50 @@ test("a replica that cannot flush takes no more log than its memory holds, and g
   await replica.close();
 });
 
-test("a replica whose flushes take eight seconds takes frames all the time, from its second flush on", async () => {
-  const writer = await open(newDisk(), "always", undefined, undefined, {
-    commitIndex: 0,
-    retainBytesMax: 8 * KIB * KIB,
-  });
-  await lead(writer);
-  for (let at = 0; at < 2 * FRAMES; at++) await write(writer, at);
-  const [fileSystem, clock] = [newDisk(), new SimulatedClock(START_MS, true)];
-  const executor = new InlineExecutor(fileSystem);
-  const run = executor.run.bind(executor);
-  const slow = spyOn(executor, "run").mockImplementation(async (job) => {
-    for (let step = 1; job.kind === "flush" && step <= 80; step++) {
-      await sleep(clock, 100);
-      job.progress.fill(step / 80);
+test.each([
+  [true, 100, 1500],
+  [false, 5000, 9000],
+])(
+  "with flushes of eight seconds and isPaced %p, the longest pause of a replica is %d to %d ms",
+  async (isPaced, leastMs, mostMs) => {
+    const writer = await open(newDisk(), "always", undefined, undefined, {
+      commitIndex: 0,
+      retainBytesMax: 8 * KIB * KIB,
+    });
+    await lead(writer);
+    for (let at = 0; at < 2 * FRAMES; at++) await write(writer, at);
+    const [fileSystem, clock] = [newDisk(), new SimulatedClock(START_MS, true)];
+    const executor = new InlineExecutor(fileSystem);
+    const run = executor.run.bind(executor);
+    const slow = spyOn(executor, "run").mockImplementation(async (job) => {
+      for (let step = 1; job.kind === "flush" && step <= 80; step++) {
+        await sleep(clock, 100);
+        job.progress.fill(step / 80);
+      }
+      return run(job);
+    });
+    const replica = await open(fileSystem, "always", executor, clock);
+    const { segments } = partsOf(replica.store);
+    const tick = () => {
+      clock.advance(20);
+      return new Promise(setImmediate);
+    };
+    const waits = [];
+    for (let next = 1; next <= writer.standing.last; next++) {
+      const [beganMs, isLater] = [clock.monotonicMs(), segments.flushCount > 0];
+      const waiting = replica.appendFrames((await writer.readFrames(next, next, 1)).bytes, isPaced);
+      do await tick();
+      while (Bun.peek.status(waiting) === "pending");
+      await replica.commit(next);
+      if (isLater) waits.push(clock.monotonicMs() - beganMs);
     }
-    return run(job);
-  });
-  const replica = await open(fileSystem, "always", executor, clock);
-  const { segments } = partsOf(replica.store);
-  const tick = () => {
-    clock.advance(20);
-    return new Promise(setImmediate);
-  };
-  const waits = [];
-  for (let next = 1; next <= writer.standing.last; next++) {
-    const [beganMs, isLater] = [clock.monotonicMs(), segments.flushCount > 0];
-    const waiting = replica.appendFrames((await writer.readFrames(next, next, 1)).bytes);
-    do await tick();
-    while (Bun.peek.status(waiting) === "pending");
-    await replica.commit(next);
-    if (isLater) waits.push(clock.monotonicMs() - beganMs);
-  }
-  expect(Math.max(...waits)).toBeWithin(100, 1500);
-  expect(waits.filter((ms) => ms > 20 && ms < 200)).toEqual([]);
-  slow.mockRestore();
-  while (segments.isFlushing) await tick();
-  await Promise.all([writer.close(), replica.close()]);
-});
+    expect(Math.max(...waits)).toBeWithin(leastMs, mostMs);
+    expect(waits.filter((ms) => ms > 20 && ms < 200)).toEqual([]);
+    slow.mockRestore();
+    while (segments.isFlushing) await tick();
+    await Promise.all([writer.close(), replica.close()]);
+  },
+);
 
 test("a replica that waits for room on its disk can drop its data, and then takes frames again", async () => {
   const { replica, fileSystem, waiting, next } = await fillReplica();
