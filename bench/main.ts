@@ -33,6 +33,7 @@ import { scriptsCommand } from "./scripts/scripts.ts";
 import { searchCommand } from "./search.ts";
 import { startCommand } from "./start.ts";
 import { longStreamCommand } from "./streams/long-stream.ts";
+import { seriesCommand } from "./streams/series.ts";
 import { streamsCommand } from "./streams/streams.ts";
 import { tlsCommand } from "./tls.ts";
 import { usersCommand } from "./users.ts";
@@ -50,6 +51,7 @@ const COMMANDS = [
   ycsbCommand,
   streamsCommand,
   longStreamCommand,
+  seriesCommand,
   bloomCommand,
   jsonCommand,
   largeDocumentCommand,

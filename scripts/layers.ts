@@ -54,7 +54,7 @@ const LAYOUT: Layout = {
       "records",
       "types/collections types/strings",
       "jobs types/streams",
-      "types/bloom types/json",
+      "types/bloom types/json types/series",
       "keyspace",
       "slots directory",
       "upkeep",
@@ -67,12 +67,12 @@ const LAYOUT: Layout = {
       "index",
       "caches",
       "query",
-      "plans",
+      "labels plans",
       "aggregate",
     ],
     commands: [
       "shared",
-      "access admin bloom cluster collections connection dump feed json keys pubsub scripts search streams strings transactions",
+      "access admin bloom cluster collections connection dump feed json keys pubsub scripts search series streams strings transactions",
     ],
   },
 };

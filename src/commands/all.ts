@@ -41,6 +41,10 @@ import { PUBSUB_HANDLERS } from "./pubsub/pubsub.ts";
 import { FUNCTION_HANDLERS } from "./scripts/functions.ts";
 import { SCRIPT_HANDLERS } from "./scripts/scripts.ts";
 import { SEARCH_HANDLERS } from "./search/search.ts";
+import { LABEL_QUERY_HANDLERS } from "./series/label-queries.ts";
+import { SERIES_READ_HANDLERS } from "./series/series-reads.ts";
+import { SERIES_SHAPE_HANDLERS } from "./series/series-shapes.ts";
+import { SERIES_WRITE_HANDLERS } from "./series/series-writes.ts";
 import { STREAM_DELETION_HANDLERS } from "./streams/stream-deletions.ts";
 import { STREAM_ENTRY_HANDLERS } from "./streams/stream-entries.ts";
 import { STREAM_GROUP_HANDLERS } from "./streams/stream-groups.ts";
@@ -104,6 +108,10 @@ export const COMMAND_HANDLERS: Handlers = {
   ...STREAM_READ_HANDLERS,
   ...JSON_HANDLERS,
   ...SEARCH_HANDLERS,
+  ...SERIES_WRITE_HANDLERS,
+  ...SERIES_SHAPE_HANDLERS,
+  ...SERIES_READ_HANDLERS,
+  ...LABEL_QUERY_HANDLERS,
   ...DUMP_HANDLERS,
   ...MIGRATE_HANDLERS,
   ...RESTORE_HANDLERS,

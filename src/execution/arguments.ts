@@ -4,6 +4,7 @@
  * Hot: integerArgument, isWord, selectKey.
  */
 
+import { equalBytes } from "../base/bytes/bytes.ts";
 import { EXPIRY_MAX, KEY_BYTES_MAX } from "../base/record/record.ts";
 import { exactlyIntegerAt, INT64_MAX, INT64_MIN, integerAt } from "../base/text/integer.ts";
 import type { Request } from "../resp/request.ts";
@@ -58,6 +59,14 @@ export const isWord = (request: Request, index: number, word: string): boolean =
     if (byte !== code && (code < 0x61 || code > 0x7a || byte !== code - 0x20)) return false;
   }
   return true;
+};
+
+/** REQUIRES: neither argument is large. */
+export const isSameKey = ({ request }: CommandContext, one: number, other: number): boolean => {
+  const { bytes, starts, ends } = request;
+  const length = ends[one]! - starts[one]!;
+  if (ends[other]! - starts[other]! !== length) return false;
+  return equalBytes(bytes, starts[one]!, bytes, starts[other]!, length);
 };
 
 /** Selects argument `index` as the key. Returns false if it is too long for one; the error has then been replied. */

@@ -46,6 +46,7 @@ import { Collections } from "./types/collections/collections.ts";
 import { PagesAhead } from "./types/collections/pages-ahead.ts";
 import { contentOf } from "./types/collections/root.ts";
 import { JsonDocument } from "./types/json/document.ts";
+import { Series } from "./types/series/series.ts";
 import { Stream, type StreamHost } from "./types/streams/stream.ts";
 import { Strings } from "./types/strings/strings.ts";
 import { Values } from "./types/strings/values.ts";
@@ -121,6 +122,7 @@ export class Store {
   readonly pagesAhead: PagesAhead;
   readonly stream: Stream;
   readonly json: JsonDocument;
+  readonly series: Series;
   readonly indexes: IndexHook;
   /** Work on many elements, over several turns. */
   readonly jobs: Jobs;
@@ -185,6 +187,7 @@ export class Store {
     };
     this.stream = new Stream(this.#records, host);
     this.json = new JsonDocument(this.#records, host);
+    this.series = new Series(this.#records, host);
     const scan = new KeyScan(parts, this.#records);
     this.keyspace = new Keyspace(this, parts, this.#records, scan);
     this.databases = new Databases(parts, this.#records, this.#values.guards);
@@ -379,6 +382,7 @@ export class Store {
     try {
       if (this.#records.hasWrites) {
         this.stream.pages.forget();
+        this.series.pages.forget();
         this.json.forget();
       }
       this.#records.unit.abort();

@@ -8,6 +8,7 @@ import { latin1Of } from "../base/bytes/bytes.ts";
 import { SYSTEM_DATABASE, spaceOfSlot } from "../base/slots/database.ts";
 import type { ReplicaLog } from "./log/replica-log.ts";
 import type { Records } from "./records/records.ts";
+import { hasLabels } from "./types/series/series-root.ts";
 import type { IndexHook } from "./units/index-hook.ts";
 import type { KeyGuards } from "./units/key-guards.ts";
 
@@ -55,6 +56,9 @@ export class WriteHooks {
     this.#records = records;
     this.#guards = guards;
     this.#replica = replica;
+    records.onRoot = (bytes, start) => {
+      if (hasLabels(bytes, start)) store.indexes.noteLabels();
+    };
   }
 
   /** Called with each key that is written; undefined if no key is watched. */

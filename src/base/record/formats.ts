@@ -27,6 +27,7 @@ export const FORMATS: readonly FormatRow[] = [
     since: "0.8.0",
     brings: "tables with names apart from values, or indexes with LANGUAGE, FILTER or SCORE_FIELD",
   },
+  { format: 8, since: "0.9.0", brings: "time series" },
 ];
 
 /** Libraries of functions are records of this format. */
@@ -54,6 +55,9 @@ export const NAMES_FORMAT = 7;
 
 /** A catalog of search indexes with changes after it needs this format (search/index/catalog-file.ts). */
 export const CATALOG_CHANGES_FORMAT = 7;
+
+/** Time series and the index of their labels are records of this format. */
+export const SERIES_FORMAT = 8;
 
 /** Returns the latest format that `version` of dkv reads. A text that is no version reads the first format only. */
 export function formatOfVersion(version: string, formats = FORMATS): number {
@@ -91,6 +95,7 @@ export function knowsReadIndex(version: string): boolean {
   return compareVersions(version, "0.5.0") >= 0;
 }
 
+const RULE_SINCE_090 = /(?<= "?)[+-]ts\.\w+\|[^ )]*/;
 const RULE_SINCE_080 =
   /(?<= "?)[+-]((compact|feed\|release)(?=[ )]|$)|(compact|increx|ft\.(aliaslist|cursor|explain(cli)?|tagvals))\|[^ )]*)/;
 /** An older version takes the names of these commands, but no subcommand and no first argument. */
@@ -110,7 +115,8 @@ export function ruleUnknownTo(version: string, text: string): string | undefined
     unknown("0.5.0", RULE_SINCE_050) ??
     unknown("0.6.0", RULE_SINCE_060) ??
     unknown("0.7.0", RULE_SINCE_070) ??
-    unknown("0.8.0", RULE_SINCE_080)
+    unknown("0.8.0", RULE_SINCE_080) ??
+    unknown("0.9.0", RULE_SINCE_090)
   );
 }
 

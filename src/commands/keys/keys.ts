@@ -4,15 +4,16 @@
  * Hot: del and countKeys.
  */
 
-import { equalBytes } from "../../base/bytes/bytes.ts";
 import { RecordType } from "../../base/record/record.ts";
 import { CommandError } from "../../base/reply-errors.ts";
-import { isWord, keysFit, SYNTAX_ERROR, selectKey } from "../../execution/arguments.ts";
+import { isSameKey, isWord, keysFit, SYNTAX_ERROR, selectKey } from "../../execution/arguments.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import { copyPlan, stringCopyPlan } from "../../store/jobs/copy.ts";
 import { valueTypeOf } from "../../store/keyspace/value-types.ts";
+import { PageContent } from "../../store/types/collections/page.ts";
 import { keyAt, runJob } from "../shared/long-replies.ts";
 import { findAnyForRead } from "../shared/lookups.ts";
+import { rulesAt } from "../shared/series-links.ts";
 import { databaseArgument, refuseInCluster, requireDatabase } from "./database-argument.ts";
 
 const NO_SUCH_KEY = "ERR no such key";
@@ -47,13 +48,6 @@ const type = (context: CommandContext): void => {
   if (!selectKey(context, 1)) return;
   const { store, reply } = context;
   reply.simple(findAnyForRead(context) ? valueTypeOf(store.collectionContent).name : "none");
-};
-
-const isSameKey = ({ request }: CommandContext, one: number, other: number): boolean => {
-  const { bytes, starts, ends } = request;
-  const length = ends[one]! - starts[one]!;
-  if (ends[other]! - starts[other]! !== length) return false;
-  return equalBytes(bytes, starts[one]!, bytes, starts[other]!, length);
 };
 
 /** Copies the found collection, the key at argument 1, with its expiry to the key at argument `index` in a key space. */
@@ -112,6 +106,7 @@ const renameKey = (context: CommandContext, isRefusedIfTaken: boolean): void => 
     reply.error(NO_SUCH_KEY);
     return;
   }
+  const isSeries = store.collectionContent === PageContent.SERIES;
   if (isSameKey(context, 1, 2)) {
     if (isRefusedIfTaken) reply.integer(0);
     else reply.ok();
@@ -125,6 +120,7 @@ const renameKey = (context: CommandContext, isRefusedIfTaken: boolean): void => 
     }
   }
   copyKey(context, 2, store.database);
+  if (isSeries) rulesAt(context, 1).passTo(request.latin1(2));
   store.select(request.bytes, request.starts[1]!, request.ends[1]!);
   store.remove();
   if (isRefusedIfTaken) reply.integer(1);
@@ -164,11 +160,15 @@ const copy = (context: CommandContext): void => {
   const { database, replaces } = copyOptions(context);
   if (database === store.database && isSameKey(context, 1, 2)) throw new CommandError(SAME_KEY);
   store.select(request.bytes, request.starts[1]!, request.ends[1]!);
-  if (!findAnyForRead(context) || (!replaces && existsIn(context, 2, database))) {
+  const exists = findAnyForRead(context);
+  const isSeries = exists && store.collectionContent === PageContent.SERIES;
+  if (!exists || (!replaces && existsIn(context, 2, database))) {
     reply.integer(0);
     return;
   }
   copyKey(context, 2, database);
+  if (isSeries)
+    store.inDatabase(database, () => rulesAt(context, 2).change({ source: undefined, rules: [] }));
   reply.integer(1);
 };
 

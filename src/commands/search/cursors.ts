@@ -18,8 +18,8 @@ import {
 import type { IndexDefinition } from "../../search/index/catalog.ts";
 import { replyRows } from "../../search/plans/query-plan.ts";
 import { argumentsOf, SearchArguments } from "../../search/plans/search-arguments.ts";
+import { isNested } from "../shared/query-run.ts";
 import { requireRights } from "./index-rights.ts";
-import { isNested } from "./query-run.ts";
 
 const SERIALS = 2 ** 27;
 const TAGS = 2 ** 26;

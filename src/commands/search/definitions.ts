@@ -17,9 +17,10 @@ import { indexesOf } from "../../search/index/indexes.ts";
 import { argumentsOf, SearchArguments } from "../../search/plans/search-arguments.ts";
 import type { Store } from "../../store/store.ts";
 import { SUSPENDED } from "../../store/units/interrupt.ts";
+import { isNested } from "../shared/query-run.ts";
+import { isAnsweredHere } from "../shared/set-questions.ts";
 import { requireRights } from "./index-rights.ts";
-import { isNested } from "./query-run.ts";
-import { answersOf, catalogOf, isAnsweredHere, type SetChange } from "./replica-sets.ts";
+import { answersOf, catalogOf, type SetChange } from "./replica-sets.ts";
 import { DuplicateField, parseDefinition, parseExtension } from "./schema.ts";
 
 const NAME_BYTES_MAX = 256;

@@ -8,18 +8,11 @@ import type { IndexFailure } from "../../search/index/search-index.ts";
 import { positionsOf } from "../../store/keyspace/scan.ts";
 import type { Store } from "../../store/store.ts";
 import { FILLED } from "../../store/types/streams/index-root.ts";
+import { decodeMessage, encodeMessage, isAnsweredHere } from "../shared/set-questions.ts";
 import { cursorCountsOf } from "./cursors.ts";
 import { UNKNOWN_INDEX } from "./definitions.ts";
 import { hasRights, requireRights } from "./index-rights.ts";
-import {
-  askSets,
-  catalogOf,
-  decodeMessage,
-  definitionOf,
-  encodeMessage,
-  isAnsweredHere,
-  type SetQuestion,
-} from "./replica-sets.ts";
+import { askSets, catalogOf, definitionOf, type SetQuestion } from "./replica-sets.ts";
 
 const MIB = 1 << 20;
 

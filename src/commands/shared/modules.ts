@@ -6,6 +6,7 @@ export const MODULES = [
   { name: "ReJSON", version: 20803, category: "json" },
   { name: "bf", version: 20802, category: "bloom" },
   { name: "search", version: 21005, category: "search" },
+  { name: "timeseries", version: 11202, category: "timeseries" },
 ] as const;
 
 /** For MODULE LIST and HELLO. */

@@ -192,6 +192,14 @@ class Selector {
     );
   }
 
+  mayRead(key: string): boolean {
+    if (this.#keys === undefined) return true;
+    const bytes = Buffer.from(key, "latin1");
+    return this.#keys.some(
+      (each) => (each.rights & READ) !== 0 && each.matches(bytes, 0, bytes.length),
+    );
+  }
+
   get readsAllKeys(): boolean {
     return this.#keys === undefined || ((this.#rules.keys.get("*") ?? 0) & READ) !== 0;
   }
@@ -242,6 +250,12 @@ export class User {
     return this.#selectors.some(
       (each) => each.readsAllKeys && each.denialOf(spec, request) === undefined,
     );
+  }
+
+  /** Returns a test for the keys that a selector which allows the request may read. */
+  readableKeysIn(spec: CommandSpec, request: Request): (key: string) => boolean {
+    const selectors = this.#selectors.filter((each) => each.denialOf(spec, request) === undefined);
+    return (key) => selectors.some((each) => each.mayRead(key));
   }
 
   /** Returns true if a selector that allows the request has `rights` to every key with one of the prefixes. */

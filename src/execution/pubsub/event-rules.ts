@@ -157,6 +157,24 @@ function addScores(command: CommandOutcome): void {
   written("z", isIncrement ? "zincr" : "zadd")(command);
 }
 
+/** The keys of the samples are `step` arguments apart. Any other written key is the destination of a rule. */
+function samples(name: string, step = Infinity): EventRule {
+  return (command) => {
+    const keys: string[] = [];
+    for (let at = 1; at < command.request.count; at += step) keys.push(command.word(at));
+    const changed = new Set(command.written);
+    for (const key of changed.difference(new Set(keys))) command.emit("d", "ts.add:dest", key);
+    for (const key of keys) if (changed.has(key)) command.emit("d", name, key);
+  };
+}
+
+function ofBothSeries(name: string): EventRule {
+  return (command) => {
+    command.emit("d", `${name}:src`);
+    command.emit("d", `${name}:dest`, command.word(2));
+  };
+}
+
 /** The event of each has the name of the command. */
 const JSON_CHANGES = `set mset merge del clear toggle numincrby nummultby numpowby strappend
   arrappend arrinsert arrpop arrtrim`.split(/\s+/);
@@ -246,6 +264,16 @@ const RULES: readonly (readonly [commands: string, rule: EventRule])[] = [
   ...JSON_CHANGES.map((name) => [`json.${name}`, written("d", `json.${name}`)] as const),
   ["json.forget", written("d", "json.del")],
   ["bf.reserve bf.add bf.madd bf.insert bf.loadchunk", none],
+
+  ["ts.create", always("d", "ts.create")],
+  ["ts.alter", always("d", "ts.alter")],
+  ["ts.add", samples("ts.add")],
+  ["ts.madd", samples("ts.add", 3)],
+  ["ts.incrby", samples("ts.incrby")],
+  ["ts.decrby", samples("ts.decrby")],
+  ["ts.del", always("d", "ts.del")],
+  ["ts.createrule", ofBothSeries("ts.createrule")],
+  ["ts.deleterule", ofBothSeries("ts.deleterule")],
 ];
 
 /** By the name of the command. */

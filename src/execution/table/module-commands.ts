@@ -1,4 +1,4 @@
-/** The commands that Redis has in its modules for JSON, Bloom filters and search, in the forms of COMMAND INFO and COMMAND DOCS. */
+/** The commands that Redis has in its modules for JSON, Bloom filters, search and time series, in the forms of COMMAND INFO and COMMAND DOCS. */
 import type { AddedCommand } from "./raw-command.ts";
 
 interface Argument {
@@ -48,7 +48,7 @@ function commandsOf(group: string, complexity: string, rows: Record<string, Row>
     const [begin, last, step] = keys;
     const isRead = flags.startsWith(READS);
     const access = isRead ? "RO access" : "RW access update";
-    const keySpec = { flags: access, begin, last: Math.min(0, last), step, limit: 0 };
+    const keySpec = { flags: access, begin, last: last < 0 ? last : last - begin, step, limit: 0 };
     const acl = `${isRead ? "read" : "write"} ${flags.endsWith("fast") ? "fast" : "slow"} ${group}`;
     return {
       info: { name, arity, flags, acl, keys, keySpecs: [keySpec] },
@@ -148,28 +148,36 @@ export const BLOOM_COMMANDS = commandsOf("bloom", BLOOM_WORK, {
   "bf.scandump": row(3, READS, "Return the next chunk of a filter", integer("iterator")),
 });
 
-/** Search commands have no keys. Its reads lack the flag `readonly`, since a replica does not answer them. */
-function searchCommand(
-  name: string,
-  arity: number,
-  flags: string,
-  summary: string,
-  parts: readonly Argument[],
-): AddedCommand {
-  const acl = `${flags.startsWith("write") ? "write" : "read"} slow search`;
-  const complexity = "O(N) where N is the number of documents that the command visits";
-  return {
-    info: { name, arity, flags, acl },
+/** For commands that use an index, and have no keys. Their reads lack the flag `readonly`, since a replica does not answer them. */
+const keylessCommand =
+  (group: string, complexity: string) =>
+  (
+    name: string,
+    arity: number,
+    flags: string,
+    summary: string,
+    parts: readonly Argument[],
+  ): AddedCommand => ({
+    info: {
+      name,
+      arity,
+      flags,
+      acl: `${flags.startsWith("write") ? "write" : "read"} slow ${group}`,
+    },
     docs: {
       summary,
       since: "8.0.0",
-      group: "search",
+      group,
       complexity,
       ...(parts.length > 0 && { arguments: parts }),
     },
     help: [],
-  };
-}
+  });
+
+const searchCommand = keylessCommand(
+  "search",
+  "O(N) where N is the number of documents that the command visits",
+);
 
 const INDEX = text("index");
 const ALIAS = text("alias");
@@ -209,4 +217,87 @@ export const SEARCH_COMMANDS: readonly AddedCommand[] = [
   searchCommand("ft.info", 2, "", "Describe an index", [INDEX]),
   searchCommand("ft.search", -3, "", "Return the documents that match a query", QUERY),
   searchCommand("ft.tagvals", 3, "", "List the tags of a field", [INDEX, text("field_name")]),
+];
+
+const SERIES_WORK = "O(N) where N is the number of samples that the command visits";
+const labelQuery = keylessCommand("timeseries", SERIES_WORK);
+const SAMPLE = [text("timestamp"), double("value")];
+const SETTINGS = [
+  option(integer("retention")),
+  option(text("encoding")),
+  option(integer("chunk_size")),
+  option(text("duplicate_policy")),
+  option(block("ignore", integer("max_time_diff"), double("max_value_diff"))),
+  option(many(block("labels", text("label"), text("value")))),
+];
+const INCREASE = [double("value"), option(text("timestamp")), ...SETTINGS];
+const BOUNDS = [text("from_timestamp"), text("to_timestamp")];
+const LATEST = optional(token("latest"));
+const BUCKETS = block("aggregation", text("aggregator"), integer("bucket_duration"));
+const SAMPLES = [
+  ...BOUNDS,
+  LATEST,
+  option(many(integer("filter_by_ts"))),
+  option(block("filter_by_value", double("min"), double("max"))),
+  option(integer("count")),
+  option(text("align")),
+  option(BUCKETS),
+  option(text("buckettimestamp")),
+  optional(token("empty")),
+];
+const MATCHERS = many(text("filter"));
+const BY_LABELS = [
+  optional(token("withlabels")),
+  option(many(text("selected_labels"))),
+  named(MATCHERS),
+];
+const RANGES = [
+  ...SAMPLES,
+  ...BY_LABELS,
+  option(block("groupby", text("label"), named(text("reduce")))),
+];
+const DESTINATION = { ...KEY, name: "destination" };
+
+export const SERIES_COMMANDS: readonly AddedCommand[] = [
+  ...commandsOf("timeseries", SERIES_WORK, {
+    "ts.add": row(
+      -4,
+      `${GROWS} fast`,
+      "Add a sample",
+      ...SAMPLE,
+      option(text("on_duplicate")),
+      ...SETTINGS,
+    ),
+    "ts.alter": row(-2, GROWS, "Change the settings or labels of a series", ...SETTINGS),
+    "ts.create": row(-2, `${GROWS} fast`, "Create an empty series", ...SETTINGS),
+    "ts.createrule": {
+      ...row(-6, `${GROWS} fast`, "Aggregate new samples into another series"),
+      arguments: [KEY, DESTINATION, named(BUCKETS), optional(integer("align_timestamp"))],
+      keys: [1, 2, 1],
+    },
+    "ts.decrby": row(-3, GROWS, "Add a sample below the newest value", ...INCREASE),
+    "ts.del": row(4, SHRINKS, "Delete a range of samples", ...BOUNDS),
+    "ts.deleterule": {
+      ...row(3, `${SHRINKS} fast`, "Delete a rule", DESTINATION),
+      keys: [1, 2, 1],
+    },
+    "ts.get": row(-2, `${READS} fast`, "Return the newest sample", LATEST),
+    "ts.incrby": row(-3, GROWS, "Add a sample above the newest value", ...INCREASE),
+    "ts.info": row(-2, `${READS} fast`, "Describe a series", optional(token("debug"))),
+    "ts.madd": {
+      ...row(-4, GROWS, "Add samples to several series"),
+      arguments: [many(block("sample", KEY, ...SAMPLE))],
+      keys: [1, -1, 3],
+    },
+    "ts.range": row(-4, READS, "Return a range of samples", ...SAMPLES),
+    "ts.revrange": row(-4, READS, "Return a range of samples, the newest first", ...SAMPLES),
+  }),
+  labelQuery("ts._read", -3, OF_NODES, "Internal: read for another node", [many(text("word"))]),
+  labelQuery("ts.mget", -3, "", "Return the newest samples of series, by labels", [
+    LATEST,
+    ...BY_LABELS,
+  ]),
+  labelQuery("ts.mrange", -4, "", "Return ranges of series, by labels", RANGES),
+  labelQuery("ts.mrevrange", -4, "", "Return ranges by labels, the newest first", RANGES),
+  labelQuery("ts.queryindex", -2, "", "List the series that have some labels", [MATCHERS]),
 ];

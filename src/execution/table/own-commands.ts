@@ -4,7 +4,12 @@
  */
 
 import { assert } from "../../base/assert.ts";
-import { BLOOM_COMMANDS, JSON_COMMANDS, SEARCH_COMMANDS } from "./module-commands.ts";
+import {
+  BLOOM_COMMANDS,
+  JSON_COMMANDS,
+  SEARCH_COMMANDS,
+  SERIES_COMMANDS,
+} from "./module-commands.ts";
 import type { AddedCommand, RawCommand } from "./raw-command.ts";
 
 interface OwnSubcommand {
@@ -203,6 +208,7 @@ export const OWN_COMMANDS: readonly AddedCommand[] = [
   ...FEED_COMMANDS,
   ...JSON_COMMANDS,
   ...SEARCH_COMMANDS,
+  ...SERIES_COMMANDS,
 ];
 
 function subcommandsOf(container: string, own: readonly AddedCommand[]): AddedCommand[] {

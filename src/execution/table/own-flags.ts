@@ -23,7 +23,7 @@ export const takesLongArguments = among(`echo ping publish cluster|functions fun
 export const keepsArguments = among(`watch migrate subscribe psubscribe ssubscribe
   sunion sunionstore sinter sinterstore sintercard sdiff sdiffstore
   zunion zunionstore zinter zinterstore zintercard zdiff zdiffstore
-  json.mget json.mset json.arrappend json.arrinsert`);
+  json.mget json.mset json.arrappend json.arrinsert ts.madd`);
 /** These lack the flag `fast`, but are too frequent for each call to be timed. */
 export const isFrequent = among("set setex psetex del ping echo subscribe unsubscribe");
 
@@ -39,9 +39,9 @@ export const controlsFeeds = among("feed|open feed|mark feed|release feed|close 
 /** These show data, although neither their keys nor their flags say so. */
 export const isUnflaggedRead = among(`exec feed|list cluster|countkeysinslot cluster|getkeysinslot
   function|dump function|list function|stats ft.search ft.aggregate ft.tagvals ft.info ft._list ft._read
-  ft.explain ft.explaincli ft.aliaslist`);
+  ft.explain ft.explaincli ft.aliaslist ts.mget ts.mrange ts.mrevrange ts.queryindex ts._read`);
 export const onlyDeletes = among(
-  "del unlink migrate getdel delex delifeq xtrim flushdb flushall ft.dropindex",
+  "del unlink migrate getdel delex delifeq xtrim ts.del flushdb flushall ft.dropindex",
 );
 export const changesAllKeys = among("flushall flushdb swapdb");
 export const hasFieldValuePairs = among("hset hmset hsetnx hincrby hincrbyfloat");
@@ -159,7 +159,7 @@ export const namesScriptBySha = among("evalsha evalsha_ro");
 export type Gathering = "values" | "sum" | "ok" | "one";
 
 const GATHERINGS: readonly [(name: string) => boolean, Gathering][] = [
-  [among("mget json.mget"), "values"],
+  [among("mget json.mget ts.madd"), "values"],
   [among("del unlink exists touch"), "sum"],
   [among("mset json.mset"), "ok"],
   [among("msetex"), "one"],
@@ -190,7 +190,7 @@ export const changesConnection =
 export const changesIndexes =
   among(`ft.create ft.alter ft.dropindex ft.aliasadd ft.aliasupdate ft.aliasdel
   ft._createifnx ft._alterifnx ft._dropindexifx ft._aliasaddifnx ft._aliasdelifx`);
-export const trustsNodes = among("cluster|functions bgsave ft._read ft._write");
+export const trustsNodes = among("cluster|functions bgsave ft._read ft._write ts._read");
 export const isDrastic =
   among(`flushall flushdb swapdb shutdown debug failover replicaof slaveof script|flush function|flush function|restore
   ft.dropindex acl|deluser acl|load client|kill client|pause cluster|failover cluster|forget cluster|leave cluster|mode cluster|recover`);

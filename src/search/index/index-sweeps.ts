@@ -52,6 +52,10 @@ interface SweptIndexes {
   asStored(action: () => void): void;
 }
 
+export function mayWriteIndexes({ housekeeping, keepsExpired }: SweptStore): boolean {
+  return housekeeping.mayWrite && housekeeping.changeRefusal === undefined && !keepsExpired;
+}
+
 export class IndexSweeps {
   readonly #store: SweptStore;
   readonly #indexes: SweptIndexes;
@@ -75,9 +79,9 @@ export class IndexSweeps {
     this.#isRunning = true;
     while (this.#mustLookAtAll || this.#due.size > 0) {
       await this.#nextTurn(WorkGroup.UPKEEP);
-      if (!this.#mayWrite) break;
+      if (!mayWriteIndexes(store)) break;
       await store
-        .runUnit(() => this.#mayWrite && this.#sweepFirst())
+        .runUnit(() => mayWriteIndexes(store) && this.#sweepFirst())
         .catch((error) => {
           const [failed] = this.#due;
           this.#due.delete(failed!);
@@ -132,11 +136,6 @@ export class IndexSweeps {
     const { throttled } = this.#store.housekeeping;
     if (throttled !== undefined) await throttled;
     await this.#store.nextTurn(group);
-  }
-
-  get #mayWrite(): boolean {
-    const { housekeeping, keepsExpired } = this.#store;
-    return housekeeping.mayWrite && housekeeping.changeRefusal === undefined && !keepsExpired;
   }
 
   get #isUnitFull(): boolean {

@@ -7,6 +7,7 @@
  *
  * The catalog is read at its first use, and only from a log of SEARCH_FORMAT.
  */
+
 import { assert } from "../../base/assert.ts";
 import { latin1Of } from "../../base/bytes/bytes.ts";
 import { CATALOG_CHANGES_FORMAT, SEARCH_FORMAT } from "../../base/record/formats.ts";
@@ -15,7 +16,6 @@ import type { OpenIndexes, Store } from "../../store/store.ts";
 import type { StoreParts } from "../../store/store-parts.ts";
 import type { IndexHook } from "../../store/units/index-hook.ts";
 import { StoreCacheHost } from "../shared/cache-host.ts";
-
 import {
   definitionsOf,
   formatOfEntries,
@@ -28,6 +28,7 @@ import { NO_CATALOG, readCatalog, type StoredCatalog, writeCatalog } from "./cat
 import { DocumentReader } from "./document-reader.ts";
 import { IndexSweeps } from "./index-sweeps.ts";
 import { IndexTable } from "./index-table.ts";
+import { LabelIndex } from "./label-index.ts";
 import { type IndexParts, SearchIndex } from "./search-index.ts";
 
 /** Unless it says otherwise, a method works within the open unit, and no key is selected afterwards. */
@@ -35,6 +36,7 @@ class Indexes implements IndexHook {
   isWatching = false;
   hasNotes = false;
   readonly cacheHost: StoreCacheHost;
+  readonly labels: LabelIndex;
   readonly #store: Store;
   readonly #parts: StoreParts;
   readonly #records: Records;
@@ -60,18 +62,22 @@ class Indexes implements IndexHook {
       limits: store,
       opened: new Set(),
     };
+    this.labels = new LabelIndex(store, this.#indexParts);
   }
 
   reset(): void {
     this.cacheHost.memory.clear();
     this.#clearNotes();
+    this.labels.reset();
     if (this.#parts.log.format >= SEARCH_FORMAT) this.#install(undefined);
     else this.#load(NO_CATALOG);
   }
 
   maintain(): void {
-    this.cacheHost.memory.tick(this.#parts.options.clock.monotonicMs());
+    const { options } = this.#parts;
+    this.cacheHost.memory.tick(options.clock.monotonicMs());
     if (this.isWatching) this.#sweep();
+    if (options.isRestoring !== true) this.labels.sweep().catch((error) => options.onFatal(error));
   }
 
   /** Sweeps one index, or all that are due. A restore leaves that to the server. */
@@ -174,7 +180,13 @@ class Indexes implements IndexHook {
     this.#notedKeys.add(key);
   }
 
+  noteLabels(): void {
+    this.#beginNotes();
+    this.labels.note();
+  }
+
   noteDeletion(start: number, end: number): void {
+    this.labels.noteDeletion();
     if (!this.isWatching) return;
     this.#beginNotes();
     this.#notedSlots.push({ start, end });
@@ -188,6 +200,7 @@ class Indexes implements IndexHook {
   readonly #clearNotes = (): void => {
     this.hasNotes = false;
     this.#notedKeys.clear();
+    this.labels.notedKeys.clear();
     this.#notedSlots = [];
   };
 
@@ -195,6 +208,7 @@ class Indexes implements IndexHook {
     // The notes may be those of a held unit that has paused.
     if (!this.#records.hasWrites) return;
     this.asStored(() => {
+      this.labels.settle();
       for (const { start, end } of this.#notedSlots)
         for (const index of this.all) index.markEmptied(start, end);
       for (const key of this.#notedKeys)

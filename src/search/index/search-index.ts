@@ -14,7 +14,6 @@ import { RecordType } from "../../base/record/record.ts";
 import { CommandError, Refusal } from "../../base/reply-errors.ts";
 import { RecordView } from "../../lsm/keys/order-key.ts";
 import type { SlotMoves } from "../../store/log/slot-moves.ts";
-import { NOT_PATCHED } from "../../store/records/patches.ts";
 import type { Records } from "../../store/records/records.ts";
 import { PageContent } from "../../store/types/collections/page.ts";
 import { contentOf } from "../../store/types/collections/root.ts";
@@ -64,6 +63,7 @@ import {
   numberRange,
   TermKind,
   termOf,
+  UNREAD,
 } from "./terms.ts";
 
 /** With more dead documents, each new one releases one. So writers cannot outrun the sweep. */
@@ -148,6 +148,7 @@ export class SearchIndex {
   constructor(
     definition: IndexDefinition,
     { records, reader, moves, limits, cacheHost, opened }: IndexParts,
+    key = Buffer.from(`index:${definition.name}`, "latin1"),
   ) {
     this.definition = definition;
     this.reader = reader;
@@ -155,7 +156,7 @@ export class SearchIndex {
     this.#records = records;
     this.#moves = moves;
     this.#limits = limits;
-    this.#key = Buffer.from(`index:${definition.name}`, "latin1");
+    this.#key = key;
     this.#opened = opened;
     for (const field of definition.fields)
       if (field.type === "VECTOR")
@@ -257,12 +258,7 @@ export class SearchIndex {
     if (this.#trees.pages.hasDropped) this.#trees.pages.collect(Number.POSITIVE_INFINITY);
     this.#trees.pages.flush();
     for (let at = 0; at < root.tops.length; at++) root.tops[at] = this.#trees.all[at]!.top;
-    const end = root.encode();
-    const position = records.findPosition();
-    if (records.changePage(position, RecordType.PAGED, root.bytes, 0, end, 0, false)) return;
-    records.patches.begin(0);
-    if (records.patches.addRoot(position, 0, root, end) !== NOT_PATCHED) records.patches.end();
-    else records.append(RecordType.PAGED, 0, root.bytes, 0, end, 0);
+    records.changeRoot(records.findPosition(), root, root.encode(), 0, false);
   }
 
   /** Returns undefined if the number is free. */
@@ -314,7 +310,7 @@ export class SearchIndex {
 
   /** Also counts those of slots that are on their way here. */
   get hasUnread(): boolean {
-    return this.postings.first(numberRange(TermKind.UNREAD, 0, 0, Infinity)) !== undefined;
+    return this.postings.first(UNREAD) !== undefined;
   }
 
   /** Returns a document that has not been read, and whose slot is open. */
@@ -336,7 +332,7 @@ export class SearchIndex {
     const exists = reader.find(key, definition.isJson);
     const mayRead = arrivals === "all" || (arrivals === "packed" && !reader.hasParts);
     if (!exists) this.#leaveOut(key);
-    else if (!mayRead && this.#moves.isImporting(reader.slot)) this.#putUnread(key);
+    else if (!mayRead && this.#moves.isImporting(reader.slot)) this.putUnread(key);
     else {
       const misfit = this.#putFound(key);
       if (misfit !== undefined) this.#fail(key, misfit);
@@ -374,7 +370,8 @@ export class SearchIndex {
     if (document !== undefined) this.markDead(document);
   }
 
-  #putUnread(key: string): void {
+  /** Lists the key that the reader has found. It keeps any terms that it has. */
+  putUnread(key: string): void {
     const { slot } = this.reader;
     const head = { key, slot, expiry: 0, fieldExpiry: 0, length: 0, digest: "", sortValues: [] };
     this.#put(this.#documentAt(key), head, undefined);
@@ -410,7 +407,7 @@ export class SearchIndex {
     const isLong = terms.size > SURE_TERMS_MAX;
     if (isLong && terms.size * UNIT_BYTES_PER_TERM > unitBytesMax) return BEYOND_UNIT;
     if (isLong && this.#records.unitBytes > unitBytesMax * LONG_DOCUMENTS_SHARE)
-      this.#putUnread(key);
+      this.putUnread(key);
     else this.#put(known, { key, slot, expiry, fieldExpiry, length, digest, sortValues }, entry);
     return undefined;
   }

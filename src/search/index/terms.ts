@@ -121,6 +121,8 @@ export function numberRange(kind: TermKind, field: number, least: number, most: 
   };
 }
 
+export const UNREAD = numberRange(TermKind.UNREAD, 0, 0, Infinity);
+
 export function isInRange({ first, last, accepts }: TermRange, term: string): boolean {
   return term >= first && term <= last && (accepts === undefined || accepts(valueOfTerm(term)));
 }

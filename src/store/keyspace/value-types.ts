@@ -1,6 +1,6 @@
 /** The types of values, one row each. commands/dump/value-codecs.ts has their rows for DUMP, RESTORE, imports and exports. */
 
-import { BLOOM_TYPE, type DataType, JSON_TYPE } from "../../base/record/data-types.ts";
+import { BLOOM_TYPE, type DataType, JSON_TYPE, SERIES_TYPE } from "../../base/record/data-types.ts";
 import { RecordType } from "../../base/record/record.ts";
 import { exactlyIntegerAt } from "../../base/text/integer.ts";
 import type { RecordView } from "../../lsm/keys/order-key.ts";
@@ -10,6 +10,7 @@ import type { Collections } from "../types/collections/collections.ts";
 import { EncodingFlag, PageContent } from "../types/collections/page.ts";
 import { LOST_CONTENT, ROOT_ENCODING_OFFSET } from "../types/collections/root.ts";
 import type { JsonDocument } from "../types/json/document.ts";
+import type { Series } from "../types/series/series.ts";
 import type { Stream } from "../types/streams/stream.ts";
 import type { Strings } from "../types/strings/strings.ts";
 
@@ -26,6 +27,7 @@ interface FoundValue {
   readonly collections: Collections;
   readonly stream: Stream;
   readonly json: JsonDocument;
+  readonly series: Series;
 }
 
 interface ValueTypeRow {
@@ -104,6 +106,11 @@ const ROWS: Readonly<Record<ValueType["name"], ValueTypeRow>> = {
     content: PageContent.JSON,
     encoding: () => "raw",
     bytes: ({ json }) => json.open().byteLength,
+  },
+  [SERIES_TYPE]: {
+    content: PageContent.SERIES,
+    encoding: () => "raw",
+    bytes: ({ series }) => series.open().byteLength,
   },
   damaged: {
     content: LOST_CONTENT,

@@ -44,7 +44,7 @@ import { KeyParts } from "./key-parts.ts";
 import type { KeyUses } from "./key-uses.ts";
 import { OpenFrame } from "./open-frame.ts";
 import { faultOf, OpenUnit, type UnitParts } from "./open-unit.ts";
-import { Patches, type PatchParts } from "./patches.ts";
+import { type ChangedValue, NOT_PATCHED, Patches, type PatchParts } from "./patches.ts";
 import { RecordWriter } from "./record-writer.ts";
 import { SlotDeletions } from "./slot-deletions.ts";
 import type { WrittenKeys } from "./written-keys.ts";
@@ -101,6 +101,8 @@ export class Records {
   writtenKeys: WrittenKeys | undefined = undefined;
   /** Called with each key that is written; undefined if nothing needs it. */
   onWrite: ((bytes: Uint8Array, start: number, end: number) => void) | undefined = undefined;
+  /** Called with each root that append() has written: that of a new value, a copy or an arrival. */
+  onRoot: ((bytes: Uint8Array, start: number) => void) | undefined = undefined;
 
   constructor(parts: RecordsParts) {
     this.#log = parts.log;
@@ -325,6 +327,7 @@ export class Records {
     expiry: number,
   ): void {
     this.#write(type, flags, value, start, end, expiry, 0);
+    if (type === RecordType.PAGED) this.onRoot?.(value, start);
   }
 
   /** Writes value[0, length) as the record of the selection, by changePage() if it can. Throws as append(). */
@@ -355,6 +358,22 @@ export class Records {
     const room = isGrowing ? Math.max(ROOM_BYTES_MIN, length >>> ROOM_SHIFT) : 0;
     this.#write(type, 0, page, start, end, expiry, Math.min(room, CHUNK_BYTES - length));
     return this.#memtable.active.positionOf(offset);
+  }
+
+  /** Changes the selected key's root at `position`: in place if it is in the open frame, else by a patch if it can. Throws as append(). */
+  changeRoot(
+    position: number,
+    root: ChangedValue,
+    length: number,
+    expiry: number,
+    hasRoom: boolean,
+  ): void {
+    const { patches } = this;
+    const type = RecordType.PAGED;
+    if (this.changePage(position, type, root.bytes, 0, length, expiry, hasRoom)) return;
+    patches.begin(0);
+    if (patches.addRoot(position, expiry, root, length) !== NOT_PATCHED) patches.end();
+    else this.appendPage(position, type, root.bytes, 0, length, expiry, hasRoom);
   }
 
   /** Changes whenever a part of any key is written or taken back, or leaves memory. */

@@ -14,6 +14,8 @@ export interface IndexHook {
   maintain(): void;
   /** Called in the middle of a write of the key bytes[start, end) in database 0. It keeps the selection. */
   noteWrite(bytes: Uint8Array, start: number, end: number): void;
+  /** As noteWrite(), in any database and whether it watches or not: the selected key has become a time series with labels. */
+  noteLabels(): void;
   /** As noteWrite(), after the deletion of all keys in the slots [start, end). */
   noteDeletion(start: number, end: number): void;
   /** Brings the indexes up to date with the noted writes. It may be interrupted as a handler is. */

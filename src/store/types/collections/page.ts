@@ -61,6 +61,7 @@ export const PageContent = {
   /** These two are only in the system database (streams/index-root.ts, search/index/part-file.ts). */
   INDEX: 9,
   PARTS: 10,
+  SERIES: 11,
 } as const;
 export type PageContent = (typeof PageContent)[keyof typeof PageContent];
 

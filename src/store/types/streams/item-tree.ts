@@ -4,6 +4,8 @@
  *     key    no item below it is less, and all items before it are; says nothing in a node's first item
  *     value  the link to the page below (u32), and in a counted tree the number of items there (a double)
  *
+ * In a weighted tree an item of a leaf counts as often as the last byte of its key says.
+ *
  * A page goes when its last item does, except for a top that is a leaf. Pages are not joined: streams lose their items at the front.
  * The owner of a tree keeps `top`, which any change may replace.
  *
@@ -25,17 +27,13 @@ export const countBelow = (node: ItemPage, index: number): number =>
 const addToCount = (node: ItemPage, index: number, by: number): void =>
   node.view.setFloat64(node.valueAt(index) + LINK_BYTES, countBelow(node, index) + by, true);
 
-/** Number of items in or below the first `end` items of a page. */
-const countBefore = (page: ItemPage, end: number): number => {
-  if (!page.isNode) return end;
-  let sum = 0;
-  for (let index = 0; index < end; index++) sum += countBelow(page, index);
-  return sum;
-};
+export const weightAt = (leaf: ItemPage, index: number): number =>
+  leaf.bytes[leaf.valueAt(index) - 1]!;
 
 export class ItemTree {
   readonly #pages: StreamPages;
   readonly #isCounted: boolean;
+  readonly #isWeighted: boolean;
   readonly #leafBytes: number;
   /** 0 if the tree has no page. */
   top = 0;
@@ -47,9 +45,10 @@ export class ItemTree {
   /** The position within `page`. It may be behind the last item. */
   index = 0;
 
-  constructor(pages: StreamPages, isCounted: boolean, leafBytes = PAGE_BYTES) {
+  constructor(pages: StreamPages, isCounted: boolean, leafBytes = PAGE_BYTES, isWeighted = false) {
     this.#pages = pages;
     this.#isCounted = isCounted;
+    this.#isWeighted = isWeighted;
     this.#leafBytes = leafBytes;
   }
 
@@ -103,10 +102,28 @@ export class ItemTree {
 
   /** Number of items before the position, in a counted tree. */
   get rank(): number {
-    let rank = this.index;
+    let rank = this.#isWeighted ? this.#countBefore(this.page, this.index) : this.index;
     for (let depth = 0; depth < this.#depth; depth++)
-      rank += countBefore(this.#pages.read(this.#nodes[depth]!), this.#taken[depth]!);
+      rank += this.#countBefore(this.#pages.read(this.#nodes[depth]!), this.#taken[depth]!);
     return rank;
+  }
+
+  /** Number of items in or below the first `end` items of a page. */
+  #countBefore(page: ItemPage, end: number): number {
+    const { isNode } = page;
+    if (!isNode && !this.#isWeighted) return end;
+    let sum = 0;
+    for (let index = 0; index < end; index++)
+      sum += isNode ? countBelow(page, index) : weightAt(page, index);
+    return sum;
+  }
+
+  /** Returns the item of a leaf that has `rank` before it. */
+  #indexOf(leaf: ItemPage, rank: number): number {
+    if (!this.#isWeighted) return rank | 0;
+    let index = 0;
+    for (let left = rank; left > 0; ) left -= weightAt(leaf, index++);
+    return index;
   }
 
   /** Goes to the item of this rank. REQUIRES: a counted tree that has it. */
@@ -118,7 +135,7 @@ export class ItemTree {
       while (left >= countBelow(page, index)) left -= countBelow(page, index++);
       page = this.#descend(page, index);
     }
-    this.index = left | 0;
+    this.index = this.#indexOf(this.page, left);
   }
 
   #goToTop(): void {
@@ -169,7 +186,7 @@ export class ItemTree {
     const { index } = this;
     const at = page.insert(index, key.length, linkCount, valueBytes);
     copyFewBytes(key.bytes, 0, key.length, page.bytes, at);
-    this.#count(1);
+    this.#count(this.#isWeighted ? weightAt(page, index) : 1);
     const left = this.#leaf;
     const right = this.#splitIfFull();
     if (right === 0) return;
@@ -185,7 +202,7 @@ export class ItemTree {
 
   /** Moves all items of `source` into a new last leaf. REQUIRES: they are above all items of the tree. */
   appendLeaf(source: ItemPage): void {
-    const { count } = source;
+    const count = this.#countBefore(source, source.count);
     const number = this.#pages.create(ItemPageKind.LEAF);
     source.moveItems(0, this.#pages.change(number));
     if (this.last()) {
@@ -236,7 +253,7 @@ export class ItemTree {
     const child = this.#pages.read(number);
     const node = this.change();
     const keyBytes = child.keyBytes(0);
-    const count = this.#isCounted ? countBefore(child, child.count) : 0;
+    const count = this.#isCounted ? this.#countBefore(child, child.count) : 0;
     const at = node.insert(index, keyBytes, 1, CHILD_BYTES);
     copyFewBytes(child.bytes, child.keyAt(0), child.valueAt(0), node.bytes, at);
     node.view.setUint32(at + keyBytes, number, true);
@@ -246,7 +263,7 @@ export class ItemTree {
 
   /** Removes the item at the position, with all that it links to. The position is lost. */
   remove(): void {
-    this.#count(-1);
+    this.#count(this.#isWeighted ? -weightAt(this.page, this.index) : -1);
     while (this.#depth > 0 && this.page.count === 1) this.#ascend();
     this.#pages.dropItems(this.change(), this.index, this.index + 1);
     if (this.#depth === 0) this.#lowerTop();
@@ -261,7 +278,7 @@ export class ItemTree {
   #removeBelow(number: number, from: number, to: number): void {
     const page = this.#pages.change(number);
     if (!page.isNode) {
-      this.#pages.dropItems(page, from | 0, to | 0);
+      this.#pages.dropItems(page, this.#indexOf(page, from), this.#indexOf(page, to));
       return;
     }
     for (let index = 0, start = 0; start < to; index++) {

@@ -11,7 +11,6 @@
 import { RecordType } from "../../../base/record/record.ts";
 import type { RecordView } from "../../../lsm/keys/order-key.ts";
 import { optionalParts } from "../../records/long-keys.ts";
-import { NOT_PATCHED } from "../../records/patches.ts";
 import type { Records } from "../../records/records.ts";
 import { wrongTypeOf } from "../collections/collection.ts";
 import { KeySweeps, type RunAside } from "../collections/key-sweeps.ts";
@@ -127,24 +126,9 @@ export class Stream {
     // A version is a sequence, which only a new record uses up.
     if (root.version !== storedVersion)
       records.append(RecordType.PAGED, 0, bytes, 0, end, this.#expiry);
-    else this.#changeRoot();
+    else records.changeRoot(this.#position, root.tail, end, this.#expiry, true);
     root.isWritten = true;
     if (root.garbage !== 0) this.#sweeps.start(root.version);
-  }
-
-  /** Writes the root in place if its record lies in the open frame, else as a patch if it can. */
-  #changeRoot(): void {
-    const records = this.#records;
-    const { patches } = records;
-    const { tail } = this.root;
-    const { bytes, end } = tail;
-    const position = this.#position;
-    const expiry = this.#expiry;
-    const type = RecordType.PAGED;
-    if (records.changePage(position, type, bytes, 0, end, expiry, true)) return;
-    patches.begin(0);
-    if (patches.addRoot(position, expiry, tail, end) !== NOT_PATCHED) patches.end();
-    else records.appendPage(position, type, bytes, 0, end, expiry, true);
   }
 
   #flush(): void {

@@ -6,7 +6,7 @@
  */
 
 import { CommandError, Refusal } from "../../base/reply-errors.ts";
-import type { CommandContext } from "../../execution/handler.ts";
+import type { CommandContext, Handler } from "../../execution/handler.ts";
 import { LACKS_MEMORY, QueryMemory } from "../../search/query/query-memory.ts";
 import type { JobStep, Steps } from "../../store/jobs/job.ts";
 
@@ -141,4 +141,13 @@ export function* runQuery<T>(context: CommandContext, work: QueryWork<T>): Steps
   } finally {
     if (!isHandedOver) run.close();
   }
+}
+
+/** A query selects other databases. It also reads cached records, so its reply has to wait for all writes so far. */
+export function onIndexes(handler: Handler): Handler {
+  return (context) => {
+    const { store } = context;
+    store.tagNewest();
+    store.inDatabase(store.database, () => handler(context));
+  };
 }

@@ -1,0 +1,176 @@
+/**
+ * TS.QUERYINDEX, TS.MGET, TS.MRANGE and TS.MREVRANGE, on one replica set or on all (shared/set-questions.ts):
+ *
+ *     TS._READ arguments… command        answers the rows of a set as JSON
+ *
+ * The client's node checks the user's rights, and makes the groups.
+ */
+import { SERIES_FORMAT } from "../../base/record/formats.ts";
+import { CommandError, Refusal } from "../../base/reply-errors.ts";
+import { hasSlot } from "../../base/slots/slot-ranges.ts";
+import { inSteps } from "../../execution/command-steps.ts";
+import type { CommandContext, Handlers } from "../../execution/handler.ts";
+import { commandOf } from "../../execution/table/command-table.ts";
+import {
+  bytesOfSeriesRow,
+  type SeriesRow,
+  SeriesRows,
+  type TakeRow,
+} from "../../search/labels/series-rows.ts";
+import { sortedInSteps } from "../../search/labels/sort-steps.ts";
+import { argumentsOf } from "../../search/plans/search-arguments.ts";
+import type { QueryMemory } from "../../search/query/query-memory.ts";
+import type { Steps } from "../../store/jobs/job.ts";
+import { SUSPENDED } from "../../store/units/interrupt.ts";
+import { onIndexes, runQuery } from "../shared/query-run.ts";
+import { slotHashOfLinks } from "../shared/series-links.ts";
+import {
+  askWithinMemory,
+  askWriters,
+  coverAllSlotsOnce,
+  encodeMessage,
+  hasLostSlots,
+  hasWriterBefore,
+  isAnsweredHere,
+  mayAskAgain,
+  RETRIES_MS_MAX,
+  requireNode,
+  type SlotAnswer,
+  servedSlots,
+} from "../shared/set-questions.ts";
+import { LABEL_QUERIES, LabelPlan, type LabelQuery } from "./label-plans.ts";
+
+const SLOTS_MOVE = new Refusal("TRYAGAIN slots are moving");
+const NOT_UPGRADED = new CommandError(
+  "ERR TSDB: a node of the cluster is too old for time series: upgrade it first",
+);
+const NOT_NESTED = new CommandError(
+  "ERR TSDB: a query by labels needs other nodes: send it outside of MULTI and scripts",
+);
+const NO_RIGHTS = new CommandError(
+  "NOPERM TSDB: current user doesn't have read permission to one or more keys that match the specified filter",
+);
+
+interface RowsOfSet extends SlotAnswer {
+  readonly rows: readonly SeriesRow[];
+}
+
+interface RowSource {
+  each(memory: QueryMemory, take: TakeRow): Steps;
+  /** As that of QueryWork. */
+  check(): void;
+}
+
+function ownRows(
+  context: CommandContext,
+  plan: LabelPlan,
+  isServed: (slot: number) => boolean,
+): RowSource["each"] {
+  const { store } = context;
+  const scope = { store, space: store.space, slotHash: slotHashOfLinks(context), isServed };
+  return (memory, take) => new SeriesRows({ ...scope, memory }, plan).each(take);
+}
+
+function rowsHere(context: CommandContext, plan: LabelPlan): RowSource {
+  const { store } = context;
+  const { all: moves } = store.slots.moves;
+  return {
+    each: ownRows(context, plan, () => true),
+    check() {
+      if (store.replica !== undefined) throw SUSPENDED;
+      if (store.slots.moves.all !== moves) throw SLOTS_MOVE;
+    },
+  };
+}
+
+async function askUntilCovered(
+  context: CommandContext,
+  words: readonly Buffer[],
+): Promise<RowsOfSet[]> {
+  const endMs = context.server.clock.monotonicMs() + RETRIES_MS_MAX;
+  do {
+    const answers = await askWriters<RowsOfSet>(context, words);
+    if (coverAllSlotsOnce(answers)) return answers;
+  } while (await mayAskAgain(context, endMs));
+  throw SLOTS_MOVE;
+}
+
+function rowsOfSets(context: CommandContext, query: LabelQuery): RowSource {
+  if (hasWriterBefore(context, SERIES_FORMAT)) throw NOT_UPGRADED;
+  const words = ["TS._READ", ...argumentsOf(context.request), query].map((word) =>
+    Buffer.from(word, "latin1"),
+  );
+  const ask = () =>
+    askWithinMemory(context, () => askUntilCovered(context, words), bytesOfSeriesRow, Infinity);
+  const answers = context.store.prepare(ask, "rows");
+  return {
+    *each(_, take) {
+      for (const row of yield* sortedInSteps(
+        answers.flatMap(({ rows }) => rows),
+        ({ key }) => key,
+      )) {
+        yield* take(row);
+        yield;
+      }
+    },
+    check: () => undefined,
+  };
+}
+
+function* answer(context: CommandContext, query: LabelQuery): Steps {
+  const { client, request, reply } = context;
+  const plan = new LabelPlan(query, request);
+  const source = isAnsweredHere(context, NOT_NESTED)
+    ? rowsHere(context, plan)
+    : rowsOfSets(context, query);
+  const mayRead = client.user.readableKeysIn(commandOf(request)!, request);
+  const { protocol } = reply;
+  const ifReadable = (take: TakeRow): TakeRow =>
+    function* (row) {
+      if (mayRead(row.key)) yield* take(row);
+      // A sum without some of its series would be silently wrong.
+      else if (plan.samples !== "none") throw NO_RIGHTS;
+    };
+  const write = yield* runQuery(context, {
+    timeoutMs: Infinity,
+    steps: (memory) =>
+      plan.answer((take) => source.each(memory, ifReadable(take)), memory, protocol),
+    check: source.check,
+  });
+  write(context.reply);
+}
+
+function* answerNode(context: CommandContext): Steps {
+  requireNode(context);
+  const { store } = context;
+  const request = context.request.clone();
+  const query = request.latin1(--request.count) as LabelQuery;
+  const slots = servedSlots(context);
+  const each = ownRows(context, new LabelPlan(query, request), (slot) => hasSlot(slots, slot));
+  let mayLackRows = false;
+  const found = yield* runQuery(context, {
+    timeoutMs: Infinity,
+    *steps(memory): Steps<RowsOfSet> {
+      const rows: SeriesRow[] = [];
+      yield* each(memory, function* (row) {
+        // The row, and its copy as JSON.
+        memory.use(2 * bytesOfSeriesRow(row));
+        rows.push(row);
+        yield;
+      });
+      return mayLackRows ? { slots: [], rows: [] } : { slots, rows };
+    },
+    check() {
+      if (store.replica !== undefined) throw SUSPENDED;
+      mayLackRows ||= hasLostSlots(context, slots);
+    },
+  });
+  context.reply.bulkBytes(encodeMessage(found));
+}
+
+export const LABEL_QUERY_HANDLERS: Handlers = {
+  ...Object.fromEntries(
+    LABEL_QUERIES.map((query) => [query, onIndexes(inSteps((context) => answer(context, query)))]),
+  ),
+  "ts._read": onIndexes(inSteps(answerNode)),
+};

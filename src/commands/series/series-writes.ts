@@ -1,0 +1,207 @@
+/**
+ * TS.ADD, TS.MADD, TS.INCRBY, TS.DECRBY and TS.DEL. A sample and the results of its rules are one unit.
+ *
+ * Hot: add. Only a late sample of a series with rules takes steps.
+ */
+import { DEFAULT_SHAPE, DuplicatePolicy } from "../../base/record/series-shape.ts";
+import { CommandError } from "../../base/reply-errors.ts";
+import { isSameKey, keysFit } from "../../execution/arguments.ts";
+import { inSteps } from "../../execution/command-steps.ts";
+import type { CommandContext, Handlers } from "../../execution/handler.ts";
+import type { Steps } from "../../store/jobs/job.ts";
+import { Bucket } from "../../store/types/series/bucket.ts";
+import type { AddOutcome, Series } from "../../store/types/series/series.ts";
+import { rulesAt } from "../shared/series-links.ts";
+import {
+  afterOption,
+  BAD_TIME,
+  boundsAt,
+  existingSeries,
+  fitting,
+  numberAt,
+  policyOption,
+  sampleTimeAt,
+  sampleValueAt,
+  selectSeries,
+  seriesError,
+  settingsAt,
+  wrongArity,
+} from "./series-arguments.ts";
+
+const SAMPLE_WORDS = 3;
+const STEP_SAMPLES = 64;
+const NO_SERIES = seriesError("the key is not a TSDB key");
+const TOO_OLD = seriesError("Timestamp is older than retention");
+const BLOCKED = seriesError(
+  "Error at upsert, update is not supported when DUPLICATE_POLICY is set to BLOCK mode",
+);
+const BAD_CHANGE = seriesError("invalid increase/decrease value");
+const BEFORE_LAST = new CommandError(
+  "TSDB: timestamp must be equal to or higher than the maximum existing timestamp",
+);
+const BEYOND_RETENTION = seriesError(
+  "When a series has compactions, deleting samples or compaction buckets beyond the series retention period is not possible",
+);
+
+type Answer = number | CommandError;
+
+const valid = (answer: Answer): number => {
+  if (typeof answer === "number") return answer;
+  throw answer;
+};
+
+const answerOf = ({ root }: Series, outcome: AddOutcome, time: number): Answer => {
+  if (outcome === "appended" || outcome === "late") return time;
+  if (outcome === "ignored") return root.lastTime;
+  return outcome === "blocked" ? BLOCKED : TOO_OLD;
+};
+
+const policyOf = ({ store }: CommandContext): DuplicatePolicy =>
+  store.series.root.policy ?? DuplicatePolicy.block;
+
+/** Saves the series of argument `index`, and writes the buckets that have closed. */
+const save = (context: CommandContext, index: number): void => {
+  const { series } = context.store;
+  series.save();
+  if (series.closed.length > 0) rulesAt(context, index).writeClosed();
+};
+
+function* repairThenReply(
+  context: CommandContext,
+  from: number,
+  to: number,
+  answer: number,
+): Steps {
+  yield* rulesAt(context, 1).repair(from, to);
+  context.reply.integer(answer);
+}
+
+const addOne = (
+  context: CommandContext,
+  time: number,
+  value: number,
+  policy: DuplicatePolicy,
+): Steps | undefined => {
+  const { series } = context.store;
+  const outcome = series.add(time, value, policy);
+  const answer = valid(answerOf(series, outcome, time));
+  if (outcome !== "ignored") save(context, 1);
+  if (outcome === "late" && series.root.ruleCount > 0)
+    return repairThenReply(context, time, time, answer);
+  context.reply.integer(answer);
+  return undefined;
+};
+
+const create = ({ store, request }: CommandContext, first: number): void =>
+  store.series.reshape(fitting({ ...DEFAULT_SHAPE, ...settingsAt(request, first) }));
+
+const add = (context: CommandContext): Steps | undefined => {
+  const value = valid(sampleValueAt(context, 3));
+  const time = valid(sampleTimeAt(context, 2));
+  const series = selectSeries(context, 1);
+  if (!series.tryOpen()) throw NO_SERIES;
+  if (!series.exists) create(context, 4);
+  const policy = series.exists ? policyOption(context.request, 4, "on_duplicate") : undefined;
+  return addOne(context, time, value, policy ?? policyOf(context));
+};
+
+const increase = (context: CommandContext, sign: 1 | -1): Steps | undefined => {
+  const { request, store } = context;
+  const series = selectSeries(context, 1).open();
+  const value = series.root.lastValue + sign * numberAt(request, 2);
+  if (!Number.isFinite(value)) throw BAD_CHANGE;
+  const index = afterOption(request, 3, "timestamp");
+  if (index === request.count) throw BAD_TIME;
+  const time = index === 0 ? Math.floor(store.nowMs) : valid(sampleTimeAt(context, index));
+  if (time < series.root.lastTime) throw BEFORE_LAST;
+  if (!series.exists) create(context, 3);
+  return addOne(context, time, value, DuplicatePolicy.last);
+};
+
+/** Adds the sample whose key is argument `index` to the open series, and appends its answer. */
+const addAt = (
+  context: CommandContext,
+  index: number,
+  answers: Answer[],
+): AddOutcome | undefined => {
+  const { series } = context.store;
+  const value = sampleValueAt(context, index + 2);
+  const time = sampleTimeAt(context, index + 1);
+  if (typeof value !== "number") answers.push(value);
+  else if (typeof time !== "number") answers.push(time);
+  else if (!series.exists) answers.push(NO_SERIES);
+  else {
+    const outcome = series.add(time, value, policyOf(context));
+    answers.push(answerOf(series, outcome, time));
+    return outcome;
+  }
+  return undefined;
+};
+
+/** Adds the next samples of one key, with one save. Returns true if the rules need a repair for the last one. */
+const addOfKey = (context: CommandContext, first: number, answers: Answer[]): boolean => {
+  const { request } = context;
+  const series = selectSeries(context, first);
+  const end = Math.min(request.count, first + STEP_SAMPLES * SAMPLE_WORDS);
+  let isChanged = false;
+  let needsRepair = false;
+  series.tryOpen();
+  for (
+    let at = first;
+    at < end && !needsRepair && isSameKey(context, first, at);
+    at += SAMPLE_WORDS
+  ) {
+    const outcome = addAt(context, at, answers);
+    isChanged ||= outcome === "appended" || outcome === "late";
+    needsRepair = outcome === "late" && series.root.ruleCount > 0;
+  }
+  if (isChanged) save(context, first);
+  return needsRepair;
+};
+
+function* addMany(context: CommandContext): Steps {
+  const { count } = context.request;
+  if ((count - 1) % SAMPLE_WORDS !== 0) throw wrongArity("ts.madd");
+  if (!keysFit(context, 1, count, SAMPLE_WORDS)) return;
+  const answers: Answer[] = [];
+  for (
+    let index = 1, stepEnd = STEP_SAMPLES;
+    index < count;
+    index = 1 + answers.length * SAMPLE_WORDS
+  ) {
+    if (addOfKey(context, index, answers)) {
+      const time = answers.at(-1) as number;
+      yield* rulesAt(context, index).repair(time, time);
+    }
+    if (answers.length < stepEnd) continue;
+    stepEnd = answers.length + STEP_SAMPLES;
+    yield;
+  }
+  const { reply } = context;
+  reply.array(answers.length);
+  for (const answer of answers)
+    if (typeof answer === "number") reply.integer(answer);
+    else reply.error(answer.reply);
+}
+
+const remove = (context: CommandContext): Steps | undefined => {
+  const { from, to } = boundsAt(context.request, 2);
+  const { keptFrom } = existingSeries(context, 1).samples;
+  const { rules } = rulesAt(context, 1).linkedShape();
+  if (keptFrom > 0 && rules.some((rule) => new Bucket(rule).startOf(from) < keptFrom))
+    throw BEYOND_RETENTION;
+  const series = existingSeries(context, 1);
+  const { lastTime } = series.root;
+  const count = series.remove(from, to);
+  if (count === 0) return void context.reply.integer(0);
+  series.save();
+  return repairThenReply(context, from, Math.min(to, lastTime), count);
+};
+
+export const SERIES_WRITE_HANDLERS: Handlers = {
+  "ts.add": inSteps(add),
+  "ts.madd": inSteps(addMany),
+  "ts.incrby": inSteps((context) => increase(context, 1)),
+  "ts.decrby": inSteps((context) => increase(context, -1)),
+  "ts.del": inSteps(remove),
+};

@@ -1,0 +1,238 @@
+/**
+ * Finds time series by their labels: one hidden search index for all databases, in which each label is a tag.
+ *
+ *     a root with labels is appended ─► note() ─► settle(), in the same unit
+ *
+ * The index has each series with labels, and may also have keys that are gone. So no other write pays for it, and a query tests each
+ * candidate. A sweep removes stale entries: those that queries have met, and those that a walk round the index finds. The walk
+ * takes two steps for each new entry, so the index stays within about twice the series that exist.
+ *
+ * A unit with many series only lists them as unread. They are candidates of every query until the sweep has read them.
+ */
+
+import { SERIES_FORMAT } from "../../base/record/formats.ts";
+import { WorkGroup } from "../../base/scheduler.ts";
+import {
+  databaseOfQualified,
+  keyOfQualified,
+  qualifiedKey,
+  spaceOfSlot,
+} from "../../base/slots/database.ts";
+import { RecordView } from "../../lsm/keys/order-key.ts";
+import type { Records } from "../../store/records/records.ts";
+import type { Store } from "../../store/store.ts";
+import { PageContent } from "../../store/types/collections/page.ts";
+import { contentOf } from "../../store/types/collections/root.ts";
+import { hasLabels, SeriesRoot } from "../../store/types/series/series-root.ts";
+import type { IndexDefinition } from "./catalog.ts";
+import { DocumentReader } from "./document-reader.ts";
+import { mayWriteIndexes } from "./index-sweeps.ts";
+import { selectSystemKey } from "./part-file.ts";
+import { type IndexParts, SearchIndex, SWEEP_SHARE } from "./search-index.ts";
+import { UNREAD } from "./terms.ts";
+
+const INDEX_KEY = Buffer.from("labels");
+const DEFINITION: IndexDefinition = {
+  name: "labels",
+  created: 0,
+  isJson: false,
+  prefixes: [""],
+  score: 1,
+  skipsScan: true,
+  source: [],
+  fields: [
+    { type: "TAG", separator: "", number: 0, identifier: "", name: "", flags: ["CASESENSITIVE"] },
+  ],
+};
+const SETTLED_MAX = 4;
+const STALE_MAX = 4096;
+const UNIT_STEPS = 256;
+
+export function tagOfLabel(space: number, name: string, value: string): string {
+  return `${String.fromCharCode(space)}${name}=${value}`;
+}
+
+/** Shows a stored series with labels as a document with one field. */
+class LabelReader extends DocumentReader {
+  readonly #records: Records;
+  readonly #found = new RecordView();
+  readonly #root = new SeriesRoot();
+  space = 0;
+
+  constructor(records: Records, store: Store) {
+    super(records, store);
+    this.#records = records;
+  }
+
+  override find(key: string): boolean {
+    const records = this.#records;
+    const found = this.#found;
+    records.space = this.space;
+    records.select(Buffer.from(key, "latin1"), 0, key.length);
+    this.slot = records.slot;
+    if (!records.find(found) || contentOf(found) !== PageContent.SERIES) return false;
+    return hasLabels(found.bytes, found.valueStart);
+  }
+
+  override open(): boolean {
+    this.#root.load(this.#found.bytes, this.#found.valueStart, this.#found.valueEnd);
+    return true;
+  }
+
+  override read(): string[] {
+    return this.#root.labels.map(([name, value]) => tagOfLabel(this.space, name, value));
+  }
+}
+
+/** Unless it says otherwise, a method works within the open unit, and selects another key space. */
+export class LabelIndex {
+  readonly #store: Store;
+  readonly #parts: IndexParts & { readonly reader: LabelReader };
+  /** Null until the store has been asked. */
+  #cached: SearchIndex | undefined | null = null;
+  /** Qualified by the space. */
+  readonly notedKeys = new Set<string>();
+  readonly #stale = new Set<number>();
+  /** The next document of the walk, and the steps that are due. */
+  #walked = 0;
+  #dueSteps = 0;
+  #isSweeping = false;
+
+  constructor(store: Store, parts: IndexParts) {
+    this.#store = store;
+    this.#parts = { ...parts, reader: new LabelReader(parts.records, store), opened: new Set() };
+  }
+
+  /** Discards all that is cached. Needs no unit. */
+  readonly reset = (): void => {
+    this.#cached = null;
+  };
+
+  /** Returns undefined while no series has labels. */
+  open(): SearchIndex | undefined {
+    if (this.#cached === null) {
+      const { records } = this.#parts;
+      const found = new RecordView();
+      selectSystemKey(records, INDEX_KEY);
+      const exists = records.find(found) && contentOf(found) !== 0;
+      this.#cached = exists ? new SearchIndex(DEFINITION, this.#parts, INDEX_KEY) : undefined;
+    }
+    return this.#cached?.open();
+  }
+
+  /** Called after the selected key has got a root with labels. It keeps the selection. */
+  note(): void {
+    this.notedKeys.add(qualifiedKey(this.#store.space, this.#store.selectedKey));
+  }
+
+  /** Called with a document whose series is gone. */
+  noteStale(document: number): void {
+    if (this.#stale.size < STALE_MAX) this.#stale.add(document);
+    else this.#dueSteps++;
+  }
+
+  /** Called after the deletion of whole slots. */
+  noteDeletion(): void {
+    this.#dueSteps = Infinity;
+  }
+
+  settle(): void {
+    if (this.notedKeys.size === 0) return;
+    const index = this.open() ?? this.#create();
+    const { reader } = this.#parts;
+    for (const name of this.notedKeys) {
+      const key = keyOfQualified(name);
+      const { count } = index.root;
+      reader.space = databaseOfQualified(name);
+      if (this.notedKeys.size <= SETTLED_MAX && !this.#isUnitFull) index.settle(key);
+      else if (reader.find(key)) index.putUnread(key);
+      if (index.root.count > count) this.#dueSteps += 2;
+    }
+  }
+
+  #create(): SearchIndex {
+    const index = new SearchIndex(DEFINITION, this.#parts, INDEX_KEY);
+    index.create();
+    this.#replaceBy(index);
+    return index;
+  }
+
+  #replaceBy(index: SearchIndex | undefined): void {
+    this.#parts.opened.clear();
+    this.#parts.records.addUndo(this.reset);
+    this.#cached = index;
+  }
+
+  get #isUnitFull(): boolean {
+    const { unitBytes, unitBytesMax } = this.#parts.records;
+    return unitBytes > unitBytesMax * SWEEP_SHARE;
+  }
+
+  /** Does the work that is due, and one step of the walk. Needs no unit. Rejects only with an error that ends the process. */
+  async sweep(): Promise<void> {
+    const store = this.#store;
+    if (this.#isSweeping || this.#cached === undefined || store.log.format < SERIES_FORMAT) return;
+    this.#isSweeping = true;
+    this.#dueSteps++;
+    try {
+      for (let hasMore = true; hasMore; ) {
+        await store.housekeeping.throttled;
+        await store.nextTurn(WorkGroup.UPKEEP);
+        await store.runUnit(() => {
+          hasMore = mayWriteIndexes(store) && this.#sweepSome();
+        });
+      }
+    } catch (error) {
+      store.boundary.refusalOf(error, { work: "labels" });
+    } finally {
+      this.#isSweeping = false;
+    }
+  }
+
+  /** Returns true if there is more to do. */
+  #sweepSome(): boolean {
+    const index = this.open();
+    if (index === undefined) return false;
+    for (let steps = 0; index.root.count > 0; steps++) {
+      if (!this.#step(index)) return false;
+      if (steps === UNIT_STEPS || this.#isUnitFull || this.#store.shouldYield()) return true;
+    }
+    index.drop();
+    this.#replaceBy(undefined);
+    return false;
+  }
+
+  /** Does one piece of each kind of work. Returns false if there was none. */
+  #step(index: SearchIndex): boolean {
+    const { root, postings } = index.open();
+    const unread = postings.first(UNREAD);
+    const [stale] = this.#stale;
+    const walked = this.#dueSteps > 0 ? this.#walked % root.numbersGiven : undefined;
+    const documents = [unread, stale, walked].filter((each) => each !== undefined);
+    for (const document of documents) this.#settleDocument(index, document);
+    if (root.deadCount > 0) index.release();
+    this.#advance(root.numbersGiven, stale, walked);
+    return documents.length + root.deadCount > 0;
+  }
+
+  #advance(numberCount: number, stale: number | undefined, walked: number | undefined): void {
+    const dueSteps = Math.min(this.#dueSteps, numberCount);
+    this.#stale.delete(stale!);
+    if (walked === undefined) return;
+    this.#walked = walked + 1;
+    this.#dueSteps = dueSteps - 1;
+    // A wait for the disk takes the removals of the earlier steps back.
+    if (this.#parts.records.hasWrites)
+      this.#parts.records.addUndo(() => {
+        this.#walked = walked;
+        this.#dueSteps = dueSteps;
+      });
+  }
+
+  #settleDocument(index: SearchIndex, document: number): void {
+    const head = index.open().headOf(document);
+    if (head === undefined) return;
+    this.#parts.reader.space = spaceOfSlot(head.slot);
+    index.settle(head.key);
+  }
+}

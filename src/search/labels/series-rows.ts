@@ -1,0 +1,200 @@
+/**
+ * The rows of a query by labels, in one store: one for each series that matches, in the order of the keys.
+ *
+ * A query holds no key. A row has the samples up to the moment at which the query reached its series.
+ */
+
+import type { SeriesLabel } from "../../base/record/series-shape.ts";
+import type { SlotHash } from "../../base/slots/slot.ts";
+import type { Steps } from "../../store/jobs/job.ts";
+import type { Store } from "../../store/store.ts";
+import {
+  RangeReader,
+  type SampleOutlet,
+  type SampleRange,
+} from "../../store/types/series/range-reader.ts";
+import { SeriesRules } from "../../store/types/series/rules.ts";
+import type { Sample, Series } from "../../store/types/series/series.ts";
+import { viewOf } from "../../store/types/streams/keys.ts";
+import { indexesOf } from "../index/indexes.ts";
+import { OBJECT_BYTES, type QueryMemory } from "../query/query-memory.ts";
+import type { Candidate, LabelFilter } from "./label-filter.ts";
+import { sortedInSteps } from "./sort-steps.ts";
+
+const SAMPLE_BYTES = 16;
+const PIECE_BYTES = 512 * SAMPLE_BYTES;
+
+/** Nodes exchange rows as JSON. */
+export interface SeriesRow {
+  readonly key: string;
+  readonly labels: readonly SeriesLabel[];
+  readonly count: number;
+  /** Each has some times and values as doubles, in base64. */
+  readonly pieces: readonly string[];
+}
+
+export interface SeriesSelection {
+  readonly filter: LabelFilter;
+  readonly samples: SampleRange | "last" | "none";
+  readonly wantsLatest: boolean;
+  wantsLabel(name: string): boolean;
+}
+
+export interface SeriesScope {
+  readonly store: Store;
+  readonly space: number;
+  readonly memory: QueryMemory;
+  /** As for SeriesRules. */
+  readonly slotHash: SlotHash | undefined;
+  isServed(slot: number): boolean;
+}
+
+export type TakeRow = (row: SeriesRow) => Steps;
+
+export function bytesOfSeriesRow({ key, labels, pieces }: SeriesRow): number {
+  return [key, ...labels.flat(), ...pieces].reduce(
+    (sum, text) => sum + OBJECT_BYTES + text.length,
+    0,
+  );
+}
+
+const decoded = Buffer.alloc(PIECE_BYTES);
+const decodedView = viewOf(decoded);
+
+export function eachSample(piece: string, visit: (time: number, value: number) => void): void {
+  for (let at = 0, end = decoded.write(piece, "base64"); at < end; at += SAMPLE_BYTES)
+    visit(decodedView.getFloat64(at), decodedView.getFloat64(at + 8));
+}
+
+/** Collects the samples of one row after the other. A row is in the account until the next one begins. */
+export class RowSamples implements SampleOutlet {
+  readonly #memory: QueryMemory;
+  readonly #bytes = Buffer.allocUnsafe(PIECE_BYTES);
+  readonly #view = viewOf(this.#bytes);
+  #length = 0;
+  #count = 0;
+  #pieces: string[] = [];
+  isFull = false;
+
+  constructor(memory: QueryMemory) {
+    this.#memory = memory;
+  }
+
+  begin(): void {
+    for (const { length } of this.#pieces) this.#memory.use(-length);
+    this.#pieces = [];
+    this.#length = this.#count = 0;
+  }
+
+  add(time: number, value: number): void {
+    if (this.#length === PIECE_BYTES) this.#endPiece();
+    this.#view.setFloat64(this.#length, time);
+    this.#view.setFloat64(this.#length + 8, value);
+    this.#length += SAMPLE_BYTES;
+    this.#count++;
+  }
+
+  #endPiece(): void {
+    const piece = this.#bytes.toString("base64", 0, this.#length);
+    this.#memory.use(piece.length);
+    this.#pieces.push(piece);
+    this.#length = 0;
+    this.isFull = true;
+  }
+
+  *flush(): Steps {
+    this.isFull = false;
+    yield;
+  }
+
+  end(key: string, labels: readonly SeriesLabel[]): SeriesRow {
+    if (this.#length > 0) this.#endPiece();
+    return { key, labels, count: this.#count, pieces: this.#pieces };
+  }
+}
+
+interface SeriesHead {
+  readonly version: number;
+  readonly labels: readonly SeriesLabel[];
+  readonly last: Sample | undefined;
+  readonly latest: Sample | undefined;
+}
+
+export class SeriesRows {
+  readonly #scope: SeriesScope;
+  readonly #selection: SeriesSelection;
+  readonly #samples: RowSamples;
+  readonly #reader: RangeReader | undefined;
+
+  constructor(scope: SeriesScope, selection: SeriesSelection) {
+    const { samples } = selection;
+    this.#scope = scope;
+    this.#selection = selection;
+    this.#samples = new RowSamples(scope.memory);
+    this.#reader =
+      typeof samples === "string" ? undefined : new RangeReader(samples, this.#samples);
+  }
+
+  /** The steps select other spaces. */
+  *each(take: TakeRow): Steps {
+    const { store, space, memory, isServed } = this.#scope;
+    const found = yield* this.#selection.filter.candidates(indexesOf(store).labels, space, memory);
+    const sorted = yield* sortedInSteps(found, ({ key }) => key);
+    for (const [at, candidate] of sorted.entries()) {
+      if (candidate.key === sorted[at - 1]?.key || !isServed(candidate.slot)) continue;
+      const row = yield* this.#rowOf(candidate);
+      if (row !== undefined) yield* take(row);
+    }
+  }
+
+  /** A query writes nothing: it leaves expired keys to others. */
+  #read<T>(read: (series: Series) => T): T {
+    const { store, space } = this.#scope;
+    const { keepsExpired } = store;
+    store.space = space;
+    store.keepsExpired = true;
+    try {
+      return read(store.series);
+    } finally {
+      store.keepsExpired = keepsExpired;
+    }
+  }
+
+  #headOf(series: Series, { key, document }: Candidate): SeriesHead | undefined {
+    const { store, slotHash } = this.#scope;
+    const { filter, wantsLatest, wantsLabel } = this.#selection;
+    const { labels, version } = series.at(key).root;
+    if (labels.length === 0) indexesOf(store).labels.noteStale(document);
+    if (!filter.accepts(labels)) return undefined;
+    return {
+      version,
+      labels: labels.filter(([name]) => wantsLabel(name)),
+      last: series.last,
+      latest: wantsLatest ? new SeriesRules(series, key, slotHash).latest() : undefined,
+    };
+  }
+
+  /** Begins again if the key is deleted or replaced between two steps. */
+  *#rowOf(candidate: Candidate): Steps<SeriesRow | undefined> {
+    let head = undefined as SeriesHead | undefined;
+    let isReplaced = false;
+    const open = (): Series => {
+      const series = this.#read((each) => each.at(candidate.key));
+      isReplaced ||= series.root.version !== head!.version;
+      return series;
+    };
+    do {
+      isReplaced = false;
+      yield () => {
+        head = this.#read((series) => this.#headOf(series, candidate));
+      };
+      if (head === undefined) return undefined;
+      this.#samples.begin();
+      if (this.#reader !== undefined) yield* this.#reader.read(open, head.latest);
+    } while (isReplaced);
+    const last = head.latest ?? head.last;
+    if (last !== undefined && this.#selection.samples === "last")
+      this.#samples.add(last.time, last.value);
+    return this.#samples.end(candidate.key, head.labels);
+  }
+}

@@ -1,0 +1,277 @@
+/**
+ * The record of a time series's key: a PAGED record that begins as the root of any collection (collections/root.ts). It has the
+ * newest samples and the open buckets of the rules, so most writes touch no other record. All numbers are little-endian.
+ *
+ *   offset  size
+ *        0     6  number of stored samples, also those that the retention hides
+ *        6     6  version of the pages
+ *       18     1  PageContent.SERIES
+ *       32     4  page numbers given out
+ *       36     4  the first free page
+ *       40     4  top of the tree of runs (runs.ts), or 0
+ *       66     2  number of samples in the tail; 0 only in an empty series
+ *       68     4  number of changes, modulo 2^32
+ *       72     4  a page that is waiting to be freed, or 0
+ *       76     4  CHUNK_SIZE
+ *       80     8  bytes of the pages in use; a double, as are the next three
+ *       88     8  retention
+ *       96    16  the two limits of IGNORE
+ *      112     1  DuplicatePolicy, or 0
+ *      113     1  1 if runs are compressed
+ *      114     2  number of labels
+ *      116     2  number of rules
+ *      118     2  offset of the tail
+ *      120     …  for each rule seven doubles: aggregation, duration, alignment, start, count, main, second (BucketState)
+ *        …     …  texts, each after its length (2): names and values of the labels, destinations of the rules, any source
+ *        …     …  the tail: for each sample its time and its value, as doubles. Zeros may follow
+ *
+ * Hot: one object shows the root of each command's series. Only `shape` and `labels` allocate.
+ */
+import { assert } from "../../../base/assert.ts";
+import { copyBytes, uint48At } from "../../../base/bytes/bytes.ts";
+import { CHUNK_BYTES } from "../../../base/record/record.ts";
+import {
+  type Aggregation,
+  type BucketState,
+  type DuplicatePolicy,
+  excessOf,
+  type SeriesLabel,
+  type SeriesShape,
+  textsOf,
+} from "../../../base/record/series-shape.ts";
+import { PageContent } from "../collections/page.ts";
+import { ROOT_CONTENT_OFFSET } from "../collections/root.ts";
+import { viewOf } from "../streams/keys.ts";
+import type { PagesRoot } from "../streams/stream-pages.ts";
+import { Bucket } from "./bucket.ts";
+import type { Samples } from "./runs.ts";
+
+const LABEL_COUNT_OFFSET = 114;
+const RULES_OFFSET = 120;
+const RULE_BYTES = 56;
+const SAMPLE_BYTES = 16;
+const TWO_32 = 0x1_0000_0000;
+
+/** Returns true if the root at bytes[start] is that of a series with labels. */
+export const hasLabels = (bytes: Uint8Array, start: number): boolean =>
+  bytes[start + ROOT_CONTENT_OFFSET] === PageContent.SERIES &&
+  (bytes[start + LABEL_COUNT_OFFSET]! | bytes[start + LABEL_COUNT_OFFSET + 1]!) !== 0;
+
+export class SeriesRoot implements PagesRoot {
+  readonly bytes = Buffer.alloc(CHUNK_BYTES);
+  readonly view = viewOf(this.bytes);
+  count = 0;
+  version = 0;
+  given = 0;
+  free = 0;
+  top = 0;
+  tailCount = 0;
+  changes = 0;
+  garbage = 0;
+  pageBytes = 0;
+  ruleCount = 0;
+  #tailOffset = RULES_OFFSET;
+
+  /** Becomes the root of a new series, which has no version and no shape yet. */
+  clear(): void {
+    this.bytes.fill(0, 0, RULES_OFFSET);
+    this.bytes[ROOT_CONTENT_OFFSET] = PageContent.SERIES;
+    this.view.setUint16(118, RULES_OFFSET, true);
+    this.#decode();
+  }
+
+  load(source: Uint8Array, start: number, end: number): void {
+    copyBytes(source, start, end, this.bytes, 0);
+    this.#decode();
+  }
+
+  #decode(): void {
+    const { bytes, view } = this;
+    this.count = uint48At(bytes, 0);
+    this.version = uint48At(bytes, 6);
+    this.given = view.getInt32(32, true);
+    this.free = view.getInt32(36, true);
+    this.top = view.getInt32(40, true);
+    this.tailCount = view.getUint16(66, true);
+    this.changes = view.getInt32(68, true);
+    this.garbage = view.getInt32(72, true);
+    this.pageBytes = view.getFloat64(80, true);
+    this.ruleCount = view.getUint16(116, true);
+    this.#tailOffset = view.getUint16(118, true);
+  }
+
+  /** Writes the fields. The record's value is bytes[0, length) then. */
+  encode(): void {
+    const { view } = this;
+    view.setUint32(0, this.count >>> 0, true);
+    view.setUint16(4, Math.floor(this.count / TWO_32), true);
+    view.setUint32(6, this.version >>> 0, true);
+    view.setUint16(10, Math.floor(this.version / TWO_32), true);
+    view.setInt32(32, this.given, true);
+    view.setInt32(36, this.free, true);
+    view.setInt32(40, this.top, true);
+    view.setUint16(66, this.tailCount, true);
+    view.setInt32(68, this.changes, true);
+    view.setInt32(72, this.garbage, true);
+    view.setFloat64(80, this.pageBytes, true);
+    view.setUint16(116, this.ruleCount, true);
+    view.setUint16(118, this.#tailOffset, true);
+  }
+
+  get length(): number {
+    return this.#tailOffset + this.tailCount * SAMPLE_BYTES;
+  }
+
+  get fieldBytes(): number {
+    return RULES_OFFSET + this.ruleCount * RULE_BYTES;
+  }
+
+  get retention(): number {
+    return this.view.getFloat64(88, true);
+  }
+
+  get ignoredTime(): number {
+    return this.view.getFloat64(96, true);
+  }
+
+  get ignoredValue(): number {
+    return this.view.getFloat64(104, true);
+  }
+
+  get policy(): DuplicatePolicy | undefined {
+    return (this.bytes[112] || undefined) as DuplicatePolicy | undefined;
+  }
+
+  get isCompressed(): boolean {
+    return this.bytes[113] === 1;
+  }
+
+  /** −1 in an empty series. */
+  get lastTime(): number {
+    return this.tailCount === 0 ? -1 : this.view.getFloat64(this.length - SAMPLE_BYTES, true);
+  }
+
+  /** 0 in an empty series. */
+  get lastValue(): number {
+    return this.tailCount === 0 ? 0 : this.view.getFloat64(this.length - 8, true);
+  }
+
+  /** This time and all later ones belong in the tail. */
+  get tailStart(): number {
+    return this.count === this.tailCount ? 0 : this.view.getFloat64(this.#tailOffset, true);
+  }
+
+  addToTail(time: number, value: number): void {
+    this.view.setFloat64(this.length, time, true);
+    this.view.setFloat64(this.length + 8, value, true);
+    this.tailCount++;
+  }
+
+  readTail(run: Samples): void {
+    const { view, length } = this;
+    run.count = 0;
+    for (let at = this.#tailOffset; at < length; at += SAMPLE_BYTES)
+      run.add(view.getFloat64(at, true), view.getFloat64(at + 8, true));
+  }
+
+  /** Makes the samples from `start` on the tail. */
+  writeTail({ times, values, count }: Samples, start = 0): void {
+    this.tailCount = 0;
+    for (let at = start; at < count; at++) this.addToTail(times[at]!, values[at]!);
+  }
+
+  /** Makes `bucket` the open one of a rule, and returns it. */
+  readRule(index: number, bucket: Bucket): Bucket {
+    const { view } = this;
+    const at = RULES_OFFSET + index * RULE_BYTES;
+    bucket.aggregation = (view.getFloat64(at, true) | 0) as Aggregation;
+    bucket.duration = view.getFloat64(at + 8, true);
+    bucket.alignment = view.getFloat64(at + 16, true);
+    bucket.start = view.getFloat64(at + 24, true);
+    bucket.count = view.getFloat64(at + 32, true);
+    bucket.main = view.getFloat64(at + 40, true);
+    bucket.second = view.getFloat64(at + 48, true);
+    bucket.follow(bucket.count === 0 ? -1 : this.lastTime, this.lastValue);
+    return bucket;
+  }
+
+  writeRule(index: number, bucket: Readonly<BucketState>): void {
+    const { view } = this;
+    const at = RULES_OFFSET + index * RULE_BYTES;
+    view.setFloat64(at, bucket.aggregation, true);
+    view.setFloat64(at + 8, bucket.duration, true);
+    view.setFloat64(at + 16, bucket.alignment, true);
+    view.setFloat64(at + 24, bucket.start, true);
+    view.setFloat64(at + 32, bucket.count, true);
+    view.setFloat64(at + 40, bucket.main, true);
+    view.setFloat64(at + 48, bucket.second, true);
+  }
+
+  get #labelTextCount(): number {
+    return 2 * this.view.getUint16(LABEL_COUNT_OFFSET, true);
+  }
+
+  #texts(first: number, end: number): string[] {
+    const texts: string[] = [];
+    for (let index = 0, at = this.fieldBytes; index < end && at < this.#tailOffset; index++) {
+      const start = at + 2;
+      at = start + this.view.getUint16(at, true);
+      if (index >= first) texts.push(this.bytes.toString("latin1", start, at));
+    }
+    return texts;
+  }
+
+  get labels(): SeriesLabel[] {
+    const texts = this.#texts(0, this.#labelTextCount);
+    const labels: SeriesLabel[] = [];
+    for (let at = 0; at < texts.length; at += 2) labels.push([texts[at]!, texts[at + 1]!]);
+    return labels;
+  }
+
+  get destinations(): string[] {
+    return this.#texts(this.#labelTextCount, this.#labelTextCount + this.ruleCount);
+  }
+
+  get source(): string | undefined {
+    return this.#texts(this.#labelTextCount + this.ruleCount, Infinity)[0];
+  }
+
+  get shape(): SeriesShape {
+    return {
+      retention: this.retention,
+      chunkBytes: this.view.getUint32(76, true),
+      isCompressed: this.isCompressed,
+      policy: this.policy,
+      ignoredTime: this.ignoredTime,
+      ignoredValue: this.ignoredValue,
+      labels: this.labels,
+      source: this.source,
+      rules: this.destinations.map((destination, index) => ({
+        ...this.readRule(index, new Bucket()),
+        destination,
+      })),
+    };
+  }
+
+  set shape(shape: SeriesShape) {
+    assert(excessOf(shape) === undefined, "the shape of a series does not fit its root");
+    const { bytes, view } = this;
+    const tail = Buffer.from(bytes.subarray(this.#tailOffset, this.length));
+    view.setUint32(76, shape.chunkBytes, true);
+    view.setFloat64(88, shape.retention, true);
+    view.setFloat64(96, shape.ignoredTime, true);
+    view.setFloat64(104, shape.ignoredValue, true);
+    bytes[112] = shape.policy ?? 0;
+    bytes[113] = Number(shape.isCompressed);
+    view.setUint16(LABEL_COUNT_OFFSET, shape.labels.length, true);
+    this.ruleCount = shape.rules.length;
+    for (const [index, rule] of shape.rules.entries()) this.writeRule(index, rule);
+    let at = this.fieldBytes;
+    for (const text of textsOf(shape)) {
+      view.setUint16(at, text.length, true);
+      at += 2 + bytes.write(text, at + 2, "latin1");
+    }
+    this.#tailOffset = at;
+    tail.copy(bytes, at);
+  }
+}

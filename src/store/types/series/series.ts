@@ -1,0 +1,249 @@
+/**
+ * The time series that the current command works on. A store has one such object.
+ *
+ *     select(key) ─► open() ─► reshape(), add(), remove() ─► save() ─► rules.ts writes the destinations
+ *
+ * No other key may be selected before save(). Pages may reach the log earlier, so a command checks its arguments first.
+ *
+ * Hot: add() and save() allocate only for a bucket that closes.
+ */
+
+import { SERIES_FORMAT } from "../../../base/record/formats.ts";
+import { RecordType } from "../../../base/record/record.ts";
+import {
+  DuplicatePolicy,
+  SAMPLE_TIME_MAX,
+  type SeriesShape,
+} from "../../../base/record/series-shape.ts";
+import { optionalParts } from "../../records/long-keys.ts";
+import type { Records } from "../../records/records.ts";
+import { wrongTypeOf } from "../collections/collection.ts";
+import { KeySweeps } from "../collections/key-sweeps.ts";
+import { PageContent } from "../collections/page.ts";
+import { contentOf } from "../collections/root.ts";
+import type { StreamHost } from "../streams/stream.ts";
+import { StreamPages } from "../streams/stream-pages.ts";
+import { Bucket } from "./bucket.ts";
+import { Samples } from "./runs.ts";
+import { SeriesRoot } from "./series-root.ts";
+import { StoredSamples } from "./stored-samples.ts";
+
+/** Pages that a command frees, beside as many as it has created; and pages that a turn of the background work frees. */
+const COMMAND_PAGES = 8;
+const SWEEP_PAGES = 128;
+
+export interface Sample {
+  readonly time: number;
+  readonly value: number;
+}
+
+export interface ClosedBucket extends Sample {
+  readonly rule: number;
+}
+
+/** Only the first two change the series. A `late` sample is not after the newest one, and leaves the rules out of date. */
+export type AddOutcome = "appended" | "late" | "ignored" | "blocked" | "too old";
+
+const bucket = new Bucket();
+const single = new Samples();
+
+const merged = (policy: DuplicatePolicy, old: number, value: number): number => {
+  if (policy === DuplicatePolicy.sum) return old + value;
+  if (policy === DuplicatePolicy.min) return old < value ? old : value;
+  if (policy === DuplicatePolicy.max) return old > value ? old : value;
+  return policy === DuplicatePolicy.first ? old : value;
+};
+
+export class Series {
+  readonly #records: Records;
+  readonly #host: StreamHost;
+  readonly #sweeps: KeySweeps;
+  readonly root = new SeriesRoot();
+  readonly pages: StreamPages;
+  readonly samples: StoredSamples;
+  /** A key that does not exist is shown as an empty series. It needs reshape() before any other change. */
+  exists = false;
+  /** The buckets that add() has closed since open(). */
+  closed: ClosedBucket[] = [];
+  #isReshaped = false;
+  #expiry = 0;
+  /** Where the memtable has the root. */
+  #position = 0;
+
+  constructor(records: Records, host: StreamHost) {
+    this.#records = records;
+    this.#host = host;
+    this.#sweeps = new KeySweeps(records, host.runAside, (version) => this.#sweep(version));
+    this.pages = new StreamPages(records, this.root);
+    this.samples = new StoredSamples(this.root, this.pages);
+  }
+
+  /** Shows the selected key. Throws WRONG_TYPE. */
+  open(): this {
+    if (!this.tryOpen()) throw wrongTypeOf(this.#host.found);
+    return this;
+  }
+
+  /** As open(), but returns false for a key of another type, and shows it as one that does not exist. */
+  tryOpen(): boolean {
+    const { found } = this.#host;
+    const isThere = this.#host.findAny();
+    if (!isThere || contentOf(found) !== PageContent.SERIES) {
+      this.openStaged(this.#records.nextSequence, undefined);
+      return !isThere;
+    }
+    this.root.load(found.bytes, found.valueStart, found.valueEnd);
+    this.#begin(true, found.expiry);
+    this.#position = this.#records.foundPosition;
+    if (this.root.garbage !== 0) this.#sweeps.start(this.root.version);
+    return true;
+  }
+
+  /** Selects a key that has one character per byte, and shows it as tryOpen() does. */
+  at(key: string): this {
+    this.#records.select(Buffer.from(key, "latin1"), 0, key.length);
+    this.tryOpen();
+    return this;
+  }
+
+  /** Shows a series beside the selected key that no record names yet: an empty one, or the result of saveStaged(). */
+  openStaged(version: number, root: Buffer | undefined): void {
+    if (root === undefined) this.root.clear();
+    else this.root.load(root, 0, root.length);
+    this.root.version = version;
+    this.#begin(false, 0);
+  }
+
+  #begin(exists: boolean, expiry: number): void {
+    this.exists = exists;
+    this.#expiry = expiry;
+    this.#isReshaped = false;
+    if (this.closed.length > 0) this.closed = [];
+    this.pages.open();
+    this.samples.tree.top = this.root.top;
+  }
+
+  /** Bytes of the root and of all pages in use. */
+  get byteLength(): number {
+    return this.root.length + this.root.pageBytes;
+  }
+
+  /** Number of samples within the retention. */
+  get count(): number {
+    return this.samples.countBetween(0, SAMPLE_TIME_MAX);
+  }
+
+  get last(): Sample | undefined {
+    const { lastTime: time, lastValue: value } = this.root;
+    return time < 0 ? undefined : { time, value };
+  }
+
+  /** Returns the nearest sample after `time`, or before it. */
+  neighbour(time: number, direction: 1 | -1): Sample | undefined {
+    single.count = 0;
+    if (direction === 1) this.samples.read(time + 1, SAMPLE_TIME_MAX, 1, single);
+    else this.samples.readBackward(0, time - 1, 1, single);
+    return single.count === 0 ? undefined : { time: single.times[0]!, value: single.values[0]! };
+  }
+
+  /** Throws a Refusal while a node of the cluster would not read a series. REQUIRES: the shape has no excess. */
+  reshape(shape: SeriesShape): void {
+    this.#records.raiseFormat(SERIES_FORMAT);
+    // Hidden samples stay away if the retention grows, and a shorter one frees its space at once.
+    this.#removeHidden();
+    this.root.shape = shape;
+    this.#removeHidden();
+    this.#isReshaped = true;
+  }
+
+  #removeHidden(): void {
+    this.samples.remove(0, this.samples.keptFrom - 1);
+  }
+
+  add(time: number, value: number, policy: DuplicatePolicy): AddOutcome {
+    const { root, samples } = this;
+    if (policy === DuplicatePolicy.last && this.#isIgnored(time, value)) return "ignored";
+    if (time > root.lastTime) {
+      for (let rule = 0; rule < root.ruleCount; rule++) this.#addToRule(rule, time, value);
+      samples.put(time, value);
+      return "appended";
+    }
+    if (time < samples.keptFrom) return "too old";
+    const old = samples.valueAt(time);
+    if (old !== undefined && policy === DuplicatePolicy.block) return "blocked";
+    samples.put(time, old === undefined ? value : merged(policy, old, value));
+    return "late";
+  }
+
+  #isIgnored(time: number, value: number): boolean {
+    const { root } = this;
+    const step = time - root.lastTime;
+    if (root.count === 0 || step < 0 || step > root.ignoredTime) return false;
+    return Math.abs(value - root.lastValue) <= root.ignoredValue && root.source === undefined;
+  }
+
+  #addToRule(rule: number, time: number, value: number): void {
+    const isOpen = this.root.readRule(rule, bucket).count > 0;
+    if (isOpen && time < bucket.end) bucket.add(time, value);
+    else {
+      if (isOpen)
+        this.closed.push({ rule, time: bucket.time, value: bucket.close(bucket.end, time, value) });
+      bucket.begin(bucket.startOf(time), time, value);
+    }
+    this.root.writeRule(rule, bucket);
+  }
+
+  /** Removes the samples from `from` to `to`, and returns their number. Changes nothing if that is 0. */
+  remove(from: number, to: number): number {
+    const count = this.samples.countBetween(from, to);
+    if (count === 0) return 0;
+    // The retention counts from the newest sample, which may go.
+    this.#removeHidden();
+    this.samples.remove(from, to);
+    return count;
+  }
+
+  /** Writes what has changed, once after each open(). */
+  save(): void {
+    const { root } = this;
+    const records = this.#records;
+    this.#flush();
+    // Only an appended root uses up its version, and tells the index of its labels.
+    if (this.#isReshaped)
+      records.append(RecordType.PAGED, 0, root.bytes, 0, root.length, this.#expiry);
+    else records.changeRoot(this.#position, root, root.length, this.#expiry, true);
+    if (root.garbage !== 0) this.#sweeps.start(root.version);
+  }
+
+  /** Writes the pages, and returns a copy of the root instead of writing it. */
+  saveStaged(): Buffer {
+    this.#flush();
+    return Buffer.from(this.root.bytes.subarray(0, this.root.length));
+  }
+
+  #flush(): void {
+    const { root, pages } = this;
+    if (pages.hasDropped || pages.createdCount > 0) this.#collect(COMMAND_PAGES);
+    root.top = this.samples.tree.top;
+    pages.flush();
+    root.encode();
+  }
+
+  #collect(wanted: number): void {
+    const { pages } = this;
+    const { query, unitBytesMax } = this.#records;
+    pages.collect(
+      optionalParts(wanted, query.keyEnd - query.keyStart, unitBytesMax) + pages.createdCount,
+    );
+    pages.createdCount = 0;
+  }
+
+  /** One step of KeySweeps: frees some pages of the garbage. */
+  #sweep(version: number): boolean {
+    this.tryOpen();
+    if (this.root.garbage === 0 || this.root.version !== version) return false;
+    this.#collect(SWEEP_PAGES);
+    this.save();
+    return this.root.garbage !== 0;
+  }
+}
