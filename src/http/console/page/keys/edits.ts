@@ -2,7 +2,12 @@
  * The changes that the key browser makes. Each is sent once. A change of a value or element depends on what the page has shown: if
  * another client has changed that, nothing is written. None changes the expiry of a key or field, unless that is its purpose.
  */
-import { BLOOM_TYPE, type DataType, JSON_TYPE } from "../../../../base/record/data-types.ts";
+import {
+  BLOOM_TYPE,
+  type DataType,
+  JSON_TYPE,
+  SERIES_TYPE,
+} from "../../../../base/record/data-types.ts";
 import type { ConsoleReply } from "../../api/answers.ts";
 import { type CheckedEdit, type EditCheck, sendEdit } from "./checked-edit.ts";
 import { errorOf, isWhole, type StringStart } from "./database.ts";
@@ -21,6 +26,7 @@ export interface TypedElement {
   readonly score?: string | undefined;
   readonly capacity?: string | undefined;
   readonly errorRate?: string | undefined;
+  readonly retentionMs?: number | undefined;
   readonly isFirst?: boolean;
 }
 
@@ -136,6 +142,10 @@ function additionOf(type: Exclude<DataType, "string">, element: TypedElement): s
       return ["JSON.SET", "$", value];
     case BLOOM_TYPE:
       return ["BF.RESERVE", element.errorRate!, element.capacity!];
+    case SERIES_TYPE:
+      return element.retentionMs === undefined
+        ? ["TS.CREATE"]
+        : ["TS.CREATE", "RETENTION", `${element.retentionMs}`];
   }
 }
 
@@ -219,6 +229,9 @@ export function addElement(target: BrowsedKey, type: ElementsType, element: Type
 
 export const addItem = (target: BrowsedKey, item: string) =>
   send(target, ["BF.INSERT", target.key, "NOCREATE", "ITEMS", item], DONE);
+
+export const addSample = (target: BrowsedKey, time: string, value: string) =>
+  sendChecked(target, [hasType(SERIES_TYPE)], [["TS.ADD", time, value]]);
 
 /** A row as the page has shown it, among the others of its page. */
 export interface ShownElement {

@@ -1,5 +1,10 @@
 /** The forms of all changes: what each asks, and which edit it sends. */
-import { BLOOM_TYPE, type DataType, JSON_TYPE } from "../../../../base/record/data-types.ts";
+import {
+  BLOOM_TYPE,
+  type DataType,
+  JSON_TYPE,
+  SERIES_TYPE,
+} from "../../../../base/record/data-types.ts";
 import { countOf, durationText } from "../ui/figures.ts";
 import {
   type BrowsedDatabase,
@@ -12,6 +17,7 @@ import type { EditField, EditForm, EditValues } from "./edit-form.tsx";
 import {
   addElement,
   addItem,
+  addSample,
   changeElement,
   changeString,
   createKey,
@@ -35,6 +41,7 @@ export const ELEMENT_NOUNS: Readonly<Record<DataType, string>> = {
   stream: "entry",
   [JSON_TYPE]: "byte",
   [BLOOM_TYPE]: "item",
+  [SERIES_TYPE]: "sample",
 };
 
 export const pluralOf = (type: DataType): string =>
@@ -63,6 +70,12 @@ const ERROR_RATE: EditField = {
   kind: "plain",
   initial: "0.01",
 };
+const RETENTION: EditField = {
+  name: "retention",
+  label: "Retention",
+  kind: "plain",
+  hint: "Such as 12h or 30d. Empty: it keeps all samples.",
+};
 const TTL: EditField = {
   name: "ttl",
   label: "Time to live",
@@ -85,6 +98,7 @@ const ELEMENT_FIELDS: Readonly<Record<DataType, readonly EditField[]>> = {
   stream: [FIELD, VALUE],
   [JSON_TYPE]: [JSON_VALUE],
   [BLOOM_TYPE]: [CAPACITY, ERROR_RATE],
+  [SERIES_TYPE]: [RETENTION],
 };
 
 const elementOf = ({
@@ -96,11 +110,13 @@ const elementOf = ({
   json,
   capacity,
   errorRate,
+  retention = "",
 }: EditValues) => ({
   name: field ?? member,
   value: value ?? json,
   capacity: capacity?.trim(),
   errorRate: errorRate?.trim(),
+  retentionMs: ttlMsOf(retention),
   score: score?.trim(),
   isFirst: end === "first",
 });
@@ -135,10 +151,12 @@ function subjectOf({ type, row }: ShownElement) {
 }
 
 export function newKeyForm(database: BrowsedDatabase, onDone: (key: string) => void): EditForm {
-  const ofTypes = [FIELD, MEMBER, SCORE, VALUE, JSON_VALUE, CAPACITY, ERROR_RATE].map((field) => ({
-    ...field,
-    isShown: ({ type }: EditValues) => ELEMENT_FIELDS[type as DataType].includes(field),
-  }));
+  const ofTypes = [FIELD, MEMBER, SCORE, VALUE, JSON_VALUE, CAPACITY, ERROR_RATE, RETENTION].map(
+    (field) => ({
+      ...field,
+      isShown: ({ type }: EditValues) => ELEMENT_FIELDS[type as DataType].includes(field),
+    }),
+  );
   return {
     title: "New key",
     fields: [
@@ -235,6 +253,20 @@ export function itemForm(target: BrowsedKey): EditForm {
     action: "Add",
     done: "The item was added.",
     submit: ({ item }) => addItem(target, item!),
+  };
+}
+
+export function sampleForm(target: BrowsedKey): EditForm {
+  const hint = "Milliseconds since 1970. Empty: the server's time.";
+  return {
+    title: "Add a sample",
+    fields: [
+      { ...VALUE, kind: "plain" },
+      { name: "time", label: "Timestamp", kind: "plain", hint },
+    ],
+    action: "Add",
+    done: "The sample was accepted.",
+    submit: ({ time, value }) => addSample(target, time!.trim() || "*", value!.trim()),
   };
 }
 

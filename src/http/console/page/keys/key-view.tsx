@@ -1,7 +1,12 @@
 /** The open key: its name, size and expiry, and the view of its type. */
 
 import { useEffect, useState } from "preact/hooks";
-import { BLOOM_TYPE, type DataType, JSON_TYPE } from "../../../../base/record/data-types.ts";
+import {
+  BLOOM_TYPE,
+  type DataType,
+  JSON_TYPE,
+  SERIES_TYPE,
+} from "../../../../base/record/data-types.ts";
 import { showBytes } from "../bytes.ts";
 import { bytesText } from "../ui/figures.ts";
 import { Button, Empty, Notice } from "../ui/parts.tsx";
@@ -20,6 +25,7 @@ import {
 import { JsonValue } from "./json/json-view.tsx";
 import { TypeBadge } from "./key-list.tsx";
 import { useKept } from "./paging.tsx";
+import { SeriesValue } from "./series/series-view.tsx";
 import { factsOf, type KeyFacts } from "./sources.ts";
 import { StreamGroups } from "./stream-groups.tsx";
 import { StringViewer } from "./string-views.tsx";
@@ -62,6 +68,7 @@ function Value({ type, ...props }: ValueProps & { readonly type: DataType }) {
   if (type === "string") return <StringValue {...props} />;
   if (type === JSON_TYPE) return <JsonValue {...props} />;
   if (type === BLOOM_TYPE) return <BloomValue {...props} />;
+  if (type === SERIES_TYPE) return <SeriesValue {...props} />;
   return type === "stream" ? <StreamValue {...props} /> : <ElementTable {...props} type={type} />;
 }
 

@@ -5,6 +5,7 @@ import {
   isDataType,
   JSON_TYPE,
   type ModuleType,
+  SERIES_TYPE,
 } from "../../../../base/record/data-types.ts";
 
 export const KEY_TYPES: Readonly<Record<DataType, string>> = {
@@ -16,6 +17,7 @@ export const KEY_TYPES: Readonly<Record<DataType, string>> = {
   stream: "Stream",
   [JSON_TYPE]: "JSON",
   [BLOOM_TYPE]: "Bloom",
+  [SERIES_TYPE]: "Time series",
 };
 
 /** The types whose values are shown as a table of elements. */

@@ -25,7 +25,7 @@ export function useKept<T>(load: (signal: AbortSignal) => Promise<T>, inputs: re
   const { value, error } = usePoll(load, Number.POSITIVE_INFINITY, inputs);
   const kept = useMemo<{ value?: T }>(() => ({}), []);
   if (value !== undefined) kept.value = value;
-  return { value: kept.value, error };
+  return { value: kept.value, error, isLoading: value === undefined && error === undefined };
 }
 
 export const percentText = (share = 0) => `${Math.floor(share * 100)} %`;

@@ -4,6 +4,7 @@ import {
   type DataType,
   isDataType,
   JSON_TYPE,
+  SERIES_TYPE,
 } from "../../../../base/record/data-types.ts";
 import type { ConsoleReply } from "../../api/answers.ts";
 import type { ScanAnswer, ScanQuestion } from "../../api/keys-answers.ts";
@@ -34,6 +35,7 @@ const LENGTH_COMMANDS: Readonly<Record<DataType, string>> = {
   stream: "XLEN",
   [JSON_TYPE]: "JSON.DEBUG MEMORY",
   [BLOOM_TYPE]: "BF.CARD",
+  [SERIES_TYPE]: "TS.INFO",
 };
 
 export interface BrowsedKey {
@@ -88,7 +90,8 @@ export async function factsOf(
   );
   // -1 stays, since "no expiry" differs from "not known".
   const ttlMs = ttl === -1 ? ttl : countOf(ttl);
-  return { key, type, ttlMs, length: countOf(length), storedBytes: countOf(stored) };
+  const count = Array.isArray(length) ? new Map(pairsOf(length)).get("totalSamples") : length;
+  return { key, type, ttlMs, length: countOf(count), storedBytes: countOf(stored) };
 }
 
 async function scan(

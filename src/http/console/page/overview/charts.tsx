@@ -1,11 +1,10 @@
 /** The row of charts. Each shows its figure of now in words, or the one under the pointer. */
-import { useEffect, useMemo, useRef, useState } from "preact/hooks";
-import UPlot from "uplot";
-import "uplot/dist/uPlot.min.css";
+import { useMemo, useState } from "preact/hooks";
+import type UPlot from "uplot";
 import type { Overview } from "../../api/overview-answer.ts";
 import { shortId } from "../actions/names.ts";
-import { useTheme } from "../theme.ts";
 import { bytesText, countOf, countText, durationText, microsText } from "../ui/figures.ts";
+import { type PlotOptions, themeColour, themedAxis, usePlot } from "../ui/plot.ts";
 import { COLOUR_COUNT, type SetColours } from "./names.ts";
 import {
   type ChartSample,
@@ -156,11 +155,9 @@ function pointedIn(plot: UPlot, ids: readonly string[]): Pointed | undefined {
   return found.toSorted((a, b) => Math.abs(a.value - wanted) - Math.abs(b.value - wanted))[0];
 }
 
-function optionsOf(kind: ChartKind, ids: readonly string[], colours: SetColours): UPlot.Options {
-  const style = getComputedStyle(document.documentElement);
-  const colour = (variable: string) => style.getPropertyValue(variable).trim();
+function optionsOf(kind: ChartKind, ids: readonly string[], colours: SetColours): PlotOptions {
   const lines = ids.map((id): UPlot.Series => {
-    const stroke = colour(colours.variableOf(id));
+    const stroke = themeColour(colours.variableOf(id));
     const fill = `color-mix(in srgb, ${stroke} 9%, transparent)`;
     const points = { show: false, size: 4, fill: stroke, filter: lonePoints };
     return {
@@ -171,7 +168,6 @@ function optionsOf(kind: ChartKind, ids: readonly string[], colours: SetColours)
     };
   });
   return {
-    width: 0,
     height: HEIGHT,
     padding: [8, 2, 6, 0],
     legend: { show: false },
@@ -184,11 +180,8 @@ function optionsOf(kind: ChartKind, ids: readonly string[], colours: SetColours)
     axes: [
       { show: false },
       {
-        stroke: colour("--muted"),
-        font: "11px system-ui, sans-serif",
-        ticks: { show: false },
+        ...themedAxis(),
         size: AXIS_WIDTH,
-        grid: { stroke: colour("--border"), width: 1 },
         splits: (_, __, ___, top) => [0, top / 2, top],
         values: (_, all) => all.map((it) => (it === 0 ? "0" : kind.axisText(it))),
       },
@@ -214,34 +207,21 @@ interface PlotProps extends Omit<ChartsProps, "overview"> {
 }
 
 function Plot({ kind, samples, colours, onPoint }: PlotProps) {
-  const box = useRef<HTMLDivElement>(null);
-  const plot = useRef<UPlot | undefined>(undefined);
-  const theme = useTheme();
   const ids = useMemo(
     () => [...new Set(samples.flatMap(({ lines }) => [...lines.keys()]))],
     [samples],
   );
-  const look = [theme, ...ids].join();
-  useEffect(() => {
-    const element = box.current!;
-    const hooks = { setCursor: [(it: UPlot) => onPoint(pointedIn(it, ids))] };
-    const options = { ...optionsOf(kind, ids, colours), hooks, width: element.clientWidth };
-    const made = new UPlot(options, [[], ...ids.map(() => [])], element);
-    const sizes = new ResizeObserver(() =>
-      made.setSize({ width: element.clientWidth, height: HEIGHT }),
-    );
-    sizes.observe(element);
-    plot.current = made;
-    return () => {
-      sizes.disconnect();
-      made.destroy();
-    };
-  }, [look]);
-  useEffect(() => {
+  const data = useMemo((): UPlot.AlignedData => {
     const lineOf = (id: string) =>
       samples.map(({ lines }) => lines.get(id)?.[kind.measure] ?? null);
-    plot.current!.setData([samples.map(({ atSeconds }) => atSeconds), ...ids.map(lineOf)]);
-  }, [look, samples]);
+    return [samples.map(({ atSeconds }) => atSeconds), ...ids.map(lineOf)];
+  }, [samples]);
+  const hooks = { setCursor: [(it: UPlot) => onPoint(pointedIn(it, ids))] };
+  const box = usePlot(
+    () => ({ ...optionsOf(kind, ids, colours), hooks }),
+    JSON.stringify(ids),
+    data,
+  );
   const [from, to] = spanOf(samples[0]?.atSeconds ?? 0, samples.at(-1)?.atSeconds ?? 0);
   return (
     <>
