@@ -10,7 +10,7 @@
 
 import { missingCase } from "../../base/assert.ts";
 import { wordAt } from "../../base/bytes/bytes.ts";
-import { BLOOM_TYPE, JSON_TYPE } from "../../base/record/data-types.ts";
+import { BLOOM_TYPE, JSON_TYPE, SERIES_TYPE } from "../../base/record/data-types.ts";
 import { orderHash } from "../../base/record/order-hash.ts";
 import { groupOffsetAt, MARKER_NUMBER } from "../../base/record/part-groups.ts";
 import { CHUNK_SUB_KEY_BYTES, RecordType, VERSION_BYTES } from "../../base/record/record.ts";
@@ -46,6 +46,7 @@ import {
 import { decodeRoot, LOST_CONTENT, partCount, type Root } from "../types/collections/root.ts";
 import { keyScoreAt } from "../types/collections/sorted-set.ts";
 import { DocumentTally } from "./check-json.ts";
+import { SeriesTally } from "./check-series.ts";
 import { IndexTally, StreamTally } from "./check-stream.ts";
 import type { Findings } from "./findings.ts";
 
@@ -258,6 +259,7 @@ class Tally {
   readonly #index = new IndexTally();
   readonly #filter = new FilterTally();
   readonly #document = new DocumentTally();
+  readonly #series = new SeriesTally();
   readonly #pieces = new PieceTally();
   readonly #chains = new ChainTally();
   #problem: string | undefined = undefined;
@@ -279,6 +281,8 @@ class Tally {
         return this.#stream;
       case JSON_TYPE:
         return this.#document;
+      case SERIES_TYPE:
+        return this.#series;
       case BLOOM_TYPE:
         return this.#filter;
       case "hash":
@@ -314,6 +318,7 @@ class Tally {
     }
     this.#filter.addPart(number, valueEnd - valueStart);
     this.#document.addPart(number, bytes.subarray(valueStart, valueEnd));
+    this.#series.addPart(number, bytes.subarray(valueStart, valueEnd));
     this.#stream.addPart(number, bytes.subarray(valueStart, valueEnd));
     if (number >= STRINGS_BASE)
       this.#pieces.addPiece(number - STRINGS_BASE, bytes.subarray(valueStart, valueEnd));

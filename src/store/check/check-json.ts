@@ -80,8 +80,8 @@ export class DocumentTally extends StreamTally {
     this.addRootLinks([top, namesTop, root.free, root.garbage], root.pageBytes);
   }
 
-  protected override addPage(page: ItemPage): void {
-    super.addPage(page);
+  protected override addPage(page: ItemPage, number: number): void {
+    super.addPage(page, number);
     if (page.isNode) return;
     for (let index = 0; index < page.count; index++)
       this.#itemProblem ??= this.#addItem(page, index);

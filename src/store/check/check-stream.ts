@@ -89,10 +89,11 @@ export class StreamTally {
     this.#count(number - ORDERED_BASE, 1);
     const nextFree = wordAt(value, 0) - ORDERED_BASE;
     if (value.length === LINK_BYTES && nextFree >= 0) this.#count(nextFree, -1);
-    else if (value[0] === PageContent.STREAM && loadPage(value)) this.addPage(page);
+    else if (value[0] === PageContent.STREAM && loadPage(value))
+      this.addPage(page, number - ORDERED_BASE);
   }
 
-  protected addPage(items: ItemPage): void {
+  protected addPage(items: ItemPage, _number: number): void {
     this.#addLinks(items);
     this.#uncountedBytes += items.end;
   }

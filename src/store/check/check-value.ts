@@ -7,6 +7,7 @@ import { isSoundFilter } from "../types/bloom/bloom-record.ts";
 import { PageContent, pageProblem } from "../types/collections/page.ts";
 import { contentOf } from "../types/collections/root.ts";
 import { packedProblem } from "./check-json.ts";
+import { isSoundSeriesRoot } from "./check-series.ts";
 import { isBrokenStreamRecord } from "./check-stream.ts";
 
 type RecordValue = Pick<
@@ -22,6 +23,10 @@ export function valueProblem(record: RecordValue): string | undefined {
     return isSoundFilter(type, bytes.subarray(valueStart, valueEnd))
       ? undefined
       : "a malformed Bloom filter";
+  if (content === PageContent.SERIES)
+    return type === RecordType.PAGED && isSoundSeriesRoot(bytes.subarray(valueStart, valueEnd))
+      ? undefined
+      : "a malformed time series";
   if (type === RecordType.PACKED)
     return (content === PageContent.JSON ? packedProblem : pageProblem)(
       bytes,

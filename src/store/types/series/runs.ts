@@ -21,6 +21,7 @@ import { TreeKey, viewOf } from "../streams/keys.ts";
 
 export const RUN_SAMPLES_MAX = 64;
 const DOUBLE_BYTES = 8;
+export const RUN_KEY_BYTES = DOUBLE_BYTES + 1;
 const HAS_STEPS = 0x80;
 const XORED = 16;
 const PLAIN = 17;
@@ -75,7 +76,7 @@ export class Samples {
 
 export class RunKey extends TreeKey {
   constructor() {
-    super(Buffer.alloc(DOUBLE_BYTES + 1));
+    super(Buffer.alloc(RUN_KEY_BYTES));
   }
 
   set(time: number, count: number): this {
@@ -205,4 +206,18 @@ export const decodeRun = (leaf: ItemPage, index: number, run: Samples): number =
   if (form === XORED) return readXored(bytes, at, run);
   for (let i = 0; i < run.count; i++, at += DOUBLE_BYTES) run.values[i] = view.getFloat64(at);
   return at;
+};
+
+/** As decodeRun(), for an item that may be damaged. Returns false if it is no run. */
+export const isSoundRun = (leaf: ItemPage, index: number, run: Samples): boolean => {
+  const count = weightAt(leaf, index);
+  if (leaf.keyBytes(index) !== RUN_KEY_BYTES || count === 0 || count > RUN_SAMPLES_MAX)
+    return false;
+  if ((leaf.bytes[leaf.valueAt(index)]! & ~HAS_STEPS) > PLAIN) return false;
+  try {
+    return decodeRun(leaf, index, run) === leaf.valueEnd(index);
+  } catch (error) {
+    if (error instanceof RangeError) return false;
+    throw error;
+  }
 };

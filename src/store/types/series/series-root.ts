@@ -85,6 +85,17 @@ export class SeriesRoot implements PagesRoot {
     this.#decode();
   }
 
+  /** As load(), for a value that may be damaged. Returns false unless its rules, texts and tail follow each other within it. */
+  tryLoad(value: Uint8Array): boolean {
+    if (value.length < RULES_OFFSET || value.length > this.bytes.length) return false;
+    this.load(value, 0, value.length);
+    if (this.length > value.length) return false;
+    let at = this.fieldBytes;
+    let sourceCount = -this.#labelTextCount - this.ruleCount;
+    for (; at + 2 <= this.#tailOffset; sourceCount++) at += 2 + this.view.getUint16(at, true);
+    return at === this.#tailOffset && (sourceCount === 0 || sourceCount === 1);
+  }
+
   #decode(): void {
     const { bytes, view } = this;
     this.count = uint48At(bytes, 0);

@@ -19,7 +19,7 @@ import type { StreamPages } from "./stream-pages.ts";
 /** A longer page is divided, if it has enough items. Tuning, not format. */
 export const PAGE_BYTES = 1024;
 const SPLIT_ITEMS_MIN = 4;
-const CHILD_BYTES = LINK_BYTES + 8;
+export const CHILD_BYTES = LINK_BYTES + 8;
 
 export const countBelow = (node: ItemPage, index: number): number =>
   node.view.getFloat64(node.valueAt(index) + LINK_BYTES, true);
