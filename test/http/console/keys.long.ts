@@ -387,6 +387,69 @@ describe.skipIf(!HAS_CHROMIUM)("the key browser", () => {
       await screenshot(page, "keys-filter");
     });
 
+    test("a time series is created, gets samples, and shows as a chart that zooms", async () => {
+      const start = Date.UTC(2026, 2, 1);
+      const chart = (range: string) => page.getByRole("img", { name: `values from ${range}` });
+      await show();
+      await createKey("heat", "Time series", { Retention: "30d" });
+      await see("This series has no samples.");
+      await press(page, "Add sample");
+      await saveForm(page, { Value: "0.5", Timestamp: `${start}` });
+      await chart("0.5 to 0.5").waitFor();
+
+      const minutes = Array.from({ length: 3000 }, (_, at) => at + 1);
+      await database.run([
+        ["TS.ALTER", "heat", "LABELS", "room", "<b>hall</b>\xff"],
+        ["TS.CREATE", MARKUP],
+        ["TS.CREATERULE", "heat", MARKUP, "AGGREGATION", "max", "3600000"],
+        ["TS.MADD", ...minutes.flatMap((at) => ["heat", `${start + at * 60_000}`, `${at % 700}`])],
+      ]);
+      await press(page, "Refresh");
+      for (const text of ["3,001 samples", "avg of each 10m", "room = <b>hall</b>\\xff", /^30d$/])
+        await see(text);
+      await see(`max of each 1h to ${MARKUP}`);
+      await page.getByLabel("Aggregation").selectOption("max");
+      await chart("9 to 699").waitFor();
+      await page.getByLabel("Type of keys").selectOption("Time series");
+      await see(/^2 shown/);
+      await page.locator(".u-over").dragTo(page.locator(".u-over"), {
+        sourcePosition: { x: 100, y: 50 },
+        targetPosition: { x: 150, y: 50 },
+      });
+      await see(/· \d{3} samples/);
+      await page.getByLabel("Span").selectOption("Last day");
+      await see("max of each 5m");
+      await look("series");
+
+      await page.getByLabel("Span").selectOption("Last hour");
+      await chart("140 to 200").waitFor();
+      const steps = {
+        "Zoom in": "155 to 185",
+        Earlier: "140 to 170",
+        "Zoom out": "125 to 185",
+        Later: "140 to 200",
+      };
+      for (const [button, range] of Object.entries(steps)) {
+        await press(page, button);
+        await chart(range).waitFor();
+      }
+      await press(page, "Table");
+      await rowWith(`${start + 3000 * 60_000}`)
+        .getByText("200", { exact: true })
+        .waitFor();
+
+      await page.getByRole("link", { name: MARKUP }).click();
+      await see(/^Source$/);
+      await ask("TS.MADD", MARKUP, "0", "-1e308", MARKUP, `${Number.MAX_SAFE_INTEGER}`, "1e308");
+      await press(page, "Refresh");
+      await chart("-1e+308 to 1e+308").waitFor();
+      await page.getByLabel("Span").selectOption("Last minute");
+      await see(`${Number.MAX_SAFE_INTEGER} · 1 sample`);
+      await press(page, "Earlier");
+      await see("This period has no samples.");
+      await ask("DEL", "heat", MARKUP);
+    });
+
     test("names of any bytes stay text, and open their own key", async () => {
       const names = new Map([
         ["", "empty"],

@@ -64,7 +64,11 @@ export async function runsCommands(page: Page, server: HttpServer): Promise<void
   expect(await replyTo(page, "ECHO größe")).toBe('"größe"');
   expect(await replyTo(page, "help lrange")).toContain("LRANGE key start stop");
   const field = page.getByRole("textbox", { name: "Command" });
-  for (const [typed, completed] of Object.entries({ hinc: "hincrby", "CONFIG G": "CONFIG GET " })) {
+  for (const [typed, completed] of Object.entries({
+    hinc: "hincrby",
+    "TS.Q": "TS.QUERYINDEX ",
+    "CONFIG G": "CONFIG GET ",
+  })) {
     await field.fill(typed);
     await page.keyboard.press("Tab");
     expect(await field.inputValue()).toBe(completed);
