@@ -35,6 +35,12 @@ export class SeriesRules {
     return this.#series.at(this.#key);
   }
 
+  /** As open(), and tells the series whether the rule of its source holds. */
+  openForAdd(): void {
+    const hasLostSource = this.#openSource(this.open().root.source) < 0;
+    this.open().hasLostSource = hasLostSource;
+  }
+
   #isInReach(other: string): boolean {
     const hash = this.#slotHash;
     const slotOfKey = (key: string) => slotOf(Buffer.from(key, "latin1"), 0, key.length, hash!);

@@ -65,6 +65,8 @@ export class Series {
   exists = false;
   /** The buckets that add() has closed since open(). */
   closed: ClosedBucket[] = [];
+  /** True if the root names a source whose rule has ended. Only SeriesRules.openForAdd() finds that out. */
+  hasLostSource = false;
   #isReshaped = false;
   #expiry = 0;
   /** Where the memtable has the root. */
@@ -117,7 +119,7 @@ export class Series {
   #begin(exists: boolean, expiry: number): void {
     this.exists = exists;
     this.#expiry = expiry;
-    this.#isReshaped = false;
+    this.#isReshaped = this.hasLostSource = false;
     if (this.closed.length > 0) this.closed = [];
     this.pages.open();
     this.samples.tree.top = this.root.top;
@@ -160,6 +162,12 @@ export class Series {
     this.samples.remove(0, this.samples.keptFrom - 1);
   }
 
+  /** True if add() needs SeriesRules.openForAdd() first: the destination of a rule ignores no sample. */
+  get dependsOnSource(): boolean {
+    const { root } = this;
+    return root.ignoredTime + root.ignoredValue > 0 && root.source !== undefined;
+  }
+
   add(time: number, value: number, policy: DuplicatePolicy): AddOutcome {
     const { root, samples } = this;
     if (policy === DuplicatePolicy.last && this.#isIgnored(time, value)) return "ignored";
@@ -179,7 +187,8 @@ export class Series {
     const { root } = this;
     const step = time - root.lastTime;
     if (root.count === 0 || step < 0 || step > root.ignoredTime) return false;
-    return Math.abs(value - root.lastValue) <= root.ignoredValue && root.source === undefined;
+    const isClose = Math.abs(value - root.lastValue) <= root.ignoredValue;
+    return isClose && (this.hasLostSource || root.source === undefined);
   }
 
   #addToRule(rule: number, time: number, value: number): void {
