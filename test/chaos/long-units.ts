@@ -1,9 +1,10 @@
 /**
- * Held units, wide units, long members and ranges, JSON documents, Bloom filters and search during a campaign. Each ledger is a few keys of one slot, with a writer and two readers.
+ * Held units, wide units, long members and ranges, JSON documents, Bloom filters, time series and search during a campaign.
+ * Each ledger is a few keys of one slot, with a writer and two readers.
  *
  *     a write   raises the ledger's generation, stamps all its keys with that, and adds a receipt; slowly, widely or in parts
  *     a read    compares all stamps, and returns the generation. One reader has said READONLY, so a replica reads by itself
- *     a search  finds the document by a generation that is at least the newest one seen
+ *     a search  finds the document by a generation that is at least the newest one seen, and the series by its label
  *
  * Half a unit leaves different stamps. The receipts show a write that is lost, that has run twice, or that was refused and has run.
  */
@@ -26,7 +27,7 @@ export interface LongUnitOptions {
   readonly nodes: readonly Address[];
   /** The hash tag of each ledger. */
   readonly tags: readonly string[];
-  /** False if a node may be too old for documents, filters and indexes. */
+  /** False if a node may be too old for documents, filters, series and indexes. */
   readonly hasModules: boolean;
   /** Mean time between two commands of a client. */
   readonly pauseMs: number;
@@ -38,7 +39,18 @@ type Command = readonly string[];
 const TIMEOUT_MS = 10_000;
 const AUDIT_MS_MAX = 60_000;
 const FAULTS_SHOWN = 10;
-const NAMES = ["generation", "receipts", "text", "members", "last", "many", "document", "filter"];
+const NAMES = [
+  "generation",
+  "receipts",
+  "text",
+  "members",
+  "last",
+  "many",
+  "document",
+  "filter",
+  "series",
+  "sums",
+];
 /** More than a command has without running in parts. */
 const MANY = Array.from({ length: 8200 }, (_, at) => `${at % 10}`);
 
@@ -50,13 +62,20 @@ const SLOW_LOOPS = "4e6";
 /** So many texts of 40 KB exceed the segments of a campaign. */
 const WIDE_TEXTS = "32";
 
-/** Both outgrow their record within a few generations. */
+/** The document, the filter and the series outgrow their record within a few generations. */
 const WRITE_MODULES = `
   local generation = (redis.call('get', KEYS[1]) or 0) + 1
   redis.call('json.set', KEYS[7], '$', '{"n":0,"log":[]}', 'nx')
   redis.call('json.numincrby', KEYS[7], '$.n', 1)
   redis.call('json.arrappend', KEYS[7], '$.log', cjson.encode({generation, string.rep('j', 900)}))
-  redis.call('bf.insert', KEYS[8], 'capacity', 2, 'expansion', 2000, 'items', generation)`;
+  redis.call('bf.insert', KEYS[8], 'capacity', 2, 'expansion', 2000, 'items', generation)
+  if generation == 1 then
+    redis.call('ts.create', KEYS[9], 'labels', 'ledger', KEYS[1])
+    redis.call('ts.create', KEYS[10])
+    redis.call('ts.createrule', KEYS[9], KEYS[10], 'aggregation', 'sum', 100)
+  end
+  for i = 0, 29 do redis.call('ts.add', KEYS[9], 30 * generation + i, 1) end
+  redis.call('ts.add', KEYS[9], 15 * generation, 1, 'on_duplicate', 'sum')`;
 
 const READ_MODULES = `
   local generation = tonumber(redis.call('get', KEYS[1]) or 0)
@@ -66,6 +85,10 @@ const READ_MODULES = `
   for i = 1, generation do
     if log[i] ~= i then return 'the document lacks ' .. i end
     if redis.call('bf.exists', KEYS[8], i) ~= 1 then return 'the filter lacks ' .. i end
+  end
+  for i = 9, generation > 0 and 10 or 0 do
+    local sum = redis.call('ts.range', KEYS[i], '-', '+', 'latest', 'aggregation', 'sum', '1000000000')[1][2].ok
+    if tonumber(sum) ~= 31 * generation then return KEYS[i] .. ' has the sum ' .. sum .. ' in generation ' .. generation end
   end`;
 
 const CREATE_INDEX =
@@ -224,7 +247,16 @@ export class LongUnits {
       if (typeof reply === "string") this.#isRefused(ledger, reply);
       else if (reply instanceof Map && reply.get("total_results") !== 1)
         this.#faults.push(`a search misses ${keys[6]} of generation ${generation}`);
+      await this.#findSeries(ledger);
     }
+  }
+
+  async #findSeries(ledger: Ledger): Promise<void> {
+    const { keys } = ledger;
+    const reply = await this.#ask([["TS.QUERYINDEX", `ledger=${keys[0]}`]]);
+    if (typeof reply === "string") this.#isRefused(ledger, reply);
+    else if (reply !== undefined && `${reply}` !== keys[8])
+      this.#faults.push(`a query by labels finds [${reply}] instead of ${keys[8]}`);
   }
 
   #chooseLoops(): string {

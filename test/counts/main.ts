@@ -57,7 +57,9 @@ const numberOfRun = (run) => (run * 919) % ELEMENTS;
 function requestsOf(line) {
   const [head, repeated] = line.split(/ \[|\]/);
   if (repeated === undefined)
-    return Array.from({ length: RUNS }, (_, run) => wordsOf(line, numberOfRun(run)));
+    return Array.from({ length: RUNS }, (_, run) =>
+      wordsOf(line.replaceAll("{run}", `${run}`), numberOfRun(run)),
+    );
   return Array.from({ length: ELEMENTS / BATCH }, (_, batch) => [
     ...head.split(" "),
     ...Array.from({ length: BATCH }, (_, at) => wordsOf(repeated, batch * BATCH + at)).flat(),

@@ -15,6 +15,7 @@ import {
   READS_SCENARIO,
   recoveryScenario,
   SEARCH_SCENARIO,
+  SERIES_SCENARIO,
   USERS_SCENARIO,
   ZONES_SCENARIO,
 } from "./cluster/cluster-scenario.ts";
@@ -30,6 +31,7 @@ const SCENARIOS: readonly Scenario[] = [
   HELD_SCENARIO,
   PATCHES_SCENARIO,
   SEARCH_SCENARIO,
+  SERIES_SCENARIO,
   BUSY_SCENARIO,
   CRC16_SCENARIO,
   USERS_SCENARIO,

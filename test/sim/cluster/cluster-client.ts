@@ -16,6 +16,7 @@
  *   (own-keys.ts)                              long pipelines
  *   (own-collections.ts)                       long pipelines over collections; in the scenario "patches" only
  *   (own-documents.ts)                         hashes and their index; in the scenario "search" only
+ *   (own-series.ts)                            time series with rules and labels; in the scenario "series" only
  *   (own-databases.ts)                         long pipelines over many keys and databases; in a plain cluster only
  *
  * Reads at replicas are part of the history like all others. Only every third client accepts stale reads with READONLY.
@@ -40,6 +41,7 @@ import { OwnCollections } from "./own-collections.ts";
 import { OwnDatabases } from "./own-databases.ts";
 import { OwnDocuments } from "./own-documents.ts";
 import { OwnKeys, type Pipeline } from "./own-keys.ts";
+import { OwnSeries } from "./own-series.ts";
 import { pairScript, WIDE_APPENDS, WIDE_VALUE_BYTES } from "./pair-scripts.ts";
 import { commandOf, resultOf } from "./string-requests.ts";
 import { TopologyReader } from "./topology-reader.ts";
@@ -140,6 +142,7 @@ export class ClusterClient {
   readonly #ownKeys: OwnKeys;
   readonly #ownCollections: OwnCollections;
   readonly #ownDocuments: OwnDocuments;
+  readonly #ownSeries: OwnSeries;
   /** Undefined in a sharded cluster, and if reads may be stale. */
   readonly #ownDatabases: OwnDatabases | undefined = undefined;
   readonly #isPlain: boolean;
@@ -158,6 +161,7 @@ export class ClusterClient {
     const { random } = life;
     this.#ownKeys = new OwnKeys({ id, random, valueBytes, tag, areReadsStale, onKey });
     this.#ownCollections = new OwnCollections({ id, random: life.random, onKey });
+    this.#ownSeries = new OwnSeries({ id, random, onKey });
     this.#ownDocuments = new OwnDocuments({ id, random, onKey });
     this.#isPlain = options.mode === "plain";
     this.#acceptsStale = id % 3 === 2;
@@ -178,11 +182,14 @@ export class ClusterClient {
       await this.#think();
       if (this.#isChosen(this.#options.mix.searchShare))
         await this.#pipeline(this.#ownDocuments, this.#random.magnitude(1, PIPELINE_MAX));
+      else if (this.#isChosen(this.#options.mix.seriesShare))
+        await this.#pipeline(this.#ownSeries, this.#random.magnitude(1, PIPELINE_MAX));
       else await this.#step();
     }
     await this.#readOwn(this.#ownKeys);
     await this.#readOwn(this.#ownCollections);
     if (this.#options.mix.searchShare !== undefined) await this.#readOwn(this.#ownDocuments);
+    if (this.#options.mix.seriesShare !== undefined) await this.#readOwn(this.#ownSeries);
     if (this.#ownDatabases !== undefined) await this.#readOwn(this.#ownDatabases);
   }
 

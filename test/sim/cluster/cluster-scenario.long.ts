@@ -11,6 +11,7 @@ import { MemoryAccount } from "../../../src/base/memory/memory-account.ts";
 import { HeldUnit } from "../../../src/execution/held-unit.ts";
 import { RunningJobs } from "../../../src/lsm/compaction/running-jobs.ts";
 import { PeerSession } from "../../../src/server/peers/peer-session.ts";
+import { RangeReader } from "../../../src/store/types/series/range-reader.ts";
 import { PatchCounts } from "../../support/patch-counts.ts";
 import {
   BUSY_SCENARIO,
@@ -21,6 +22,7 @@ import {
   READS_SCENARIO,
   recoveryScenario,
   SEARCH_SCENARIO,
+  SERIES_SCENARIO,
   USERS_SCENARIO,
 } from "./cluster-scenario.ts";
 import { type AnyFaultKind, withWideUnits } from "./cluster-swarm.ts";
@@ -275,6 +277,16 @@ test(
   "a search of several replica sets finds what was acknowledged",
   () => {
     expect(SEARCH_SCENARIO.run(BUSY_SEED).acknowledged).toBeGreaterThan(0);
+  },
+  TIMEOUT_MS,
+);
+
+test(
+  "time series in several replica sets keep their samples, rules and labels",
+  () => {
+    using reads = spyOn(RangeReader.prototype, "read");
+    expect(SERIES_SCENARIO.run(BUSY_SEED).counts?.get("slots moved")).toBeGreaterThan(0);
+    expect(reads).toHaveBeenCalled();
   },
   TIMEOUT_MS,
 );

@@ -45,6 +45,7 @@ import {
   withPrunes,
   withReplicaReads,
   withSearch,
+  withSeries,
   withTakeOvers,
   withZones,
 } from "./cluster-swarm.ts";
@@ -116,6 +117,13 @@ export const SEARCH_SCENARIO: Scenario = {
   name: "search",
   run: (seed, options) =>
     clusterScenario(undefined, seed % 4 === 0 ? "plain" : "sharded", withSearch).run(seed, options),
+};
+
+/** The same for time series. */
+export const SERIES_SCENARIO: Scenario = {
+  name: "series",
+  run: (seed, options) =>
+    clusterScenario(undefined, seed % 4 === 0 ? "plain" : "sharded", withSeries).run(seed, options),
 };
 
 /** In the seeds with several sets, a slot moves back and forth while all clients write to it. */

@@ -47,6 +47,8 @@ export interface ClientMix {
   readonly collectionShare?: number;
   /** The same for hashes and their search index. */
   readonly searchShare?: number;
+  /** The same for time series. */
+  readonly seriesShare?: number;
   /** A hash tag for all keys of pipelines, which are then frequent. The operator moves only that slot. */
   readonly busyTag?: string;
   /** Clients do nothing but write and read a register and an expiring key. */
@@ -277,6 +279,12 @@ export function withOlderNode(swarm: ClusterSwarm): ClusterSwarm {
 export function withSearch(swarm: ClusterSwarm): ClusterSwarm {
   const { collectionShare: searchShare = 0, ...clients } = withCollections(swarm).clients;
   return { ...swarm, clients: { ...clients, searchShare } };
+}
+
+/** As withCollections(), for time series. */
+export function withSeries(swarm: ClusterSwarm): ClusterSwarm {
+  const { collectionShare: seriesShare = 0, ...clients } = withCollections(swarm).clients;
+  return { ...swarm, clients: { ...clients, seriesShare } };
 }
 
 /** Clients change many collections, so that patches meet flushes. Their replies are checked at once, so no clock is wild. */
