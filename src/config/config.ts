@@ -35,6 +35,7 @@ import { quoteArgument } from "./quoting.ts";
 import { isOfOtherRelease } from "./redis-directives.ts";
 import { type RenamedCommand, readRenames } from "./renamed-commands.ts";
 import { type Change, replaceFile, rewriteText } from "./rewrite.ts";
+import { seriesWarnings } from "./series-directives.ts";
 import {
   type Assignment,
   configurationError,
@@ -180,8 +181,10 @@ export class Config {
       const name = assignment.name.toLowerCase();
       if (name === RENAME_COMMAND) renames.push(...readRenames(assignment));
       else if (name === USER) this.userLines.push(assignment);
-      else if (isOfOtherRelease(name, assignment.args)) withoutEffect.add(name);
-      else {
+      else if (isOfOtherRelease(name, assignment.args)) {
+        withoutEffect.add(name);
+        warnings.push(...seriesWarnings(name, assignment.args));
+      } else {
         const entry = this.#assign(assignment);
         this.#given.add(entry.name);
         if (!entry.hasEffect) withoutEffect.add(entry.name);

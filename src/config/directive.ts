@@ -11,6 +11,7 @@ export const SECTIONS = {
   import: "Data of Redis",
   memory: "Memory",
   clients: "Clients",
+  series: "Time series",
   log: "Log and diagnosis",
   cluster: "Cluster",
   engine: "Engine",

@@ -31,6 +31,7 @@ import {
   yesNo,
 } from "./kinds.ts";
 import { SCORER_NAMES } from "./redis-directives.ts";
+import { SERIES } from "./series-directives.ts";
 import { TLS } from "./tls-directives.ts";
 
 const KIB = 1024;
@@ -399,6 +400,7 @@ export const DIRECTIVES = {
   ...ENCODINGS,
   ...MEMORY,
   ...CLIENTS,
+  ...SERIES,
   ...LOG,
   ...CLUSTER,
   ...ENGINE,

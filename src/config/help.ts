@@ -159,7 +159,7 @@ Refused, because ignoring them would be dangerous, are other values than the def
 
 ${unsupported.join("\n")}
   The four that come with Redis 8 (\`redisbloom.so\`, \`redisearch.so\`, \`rejson.so\`, \`redistimeseries.so\`) and their directives are
-  accepted without effect, except \`search-default-scorer\`: JSON, search and Bloom filters are built in, and their other commands are unknown.
+  accepted without effect, except \`search-default-scorer\` and those of [time series](#time-series): JSON, search, time series and Bloom filters are built in, and their other commands are unknown.
 `;
 }
 

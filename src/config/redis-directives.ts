@@ -6,6 +6,7 @@
  * One directive per line, then its default as CONFIG GET prints it.
  */
 import { integer, type Kind, memory, words, yesNo } from "./kinds.ts";
+import { setsSeriesDefault } from "./series-directives.ts";
 
 const SWITCHES = `
 activedefrag no
@@ -280,7 +281,7 @@ export const REPLACED_PROGRAMS: ReadonlyMap<string, string> = new Map([
   ["redis-check-rdb", NO_CHECKER],
   [
     "redis-stack-server",
-    "dkv has JSON, search and Bloom filters, but no other modules. If clients use no others, start it as redis-server",
+    "dkv has JSON, search, time series and Bloom filters, but no other modules. If clients use no others, start it as redis-server",
   ],
 ]);
 
@@ -291,7 +292,7 @@ export const UNSUPPORTED: ReadonlyMap<string, string> = new Map([
   ["test-memory", "there is no test of the memory. Start without this flag"],
   [
     "loadmodule",
-    "modules cannot be loaded; JSON, Bloom filters and search are built in. Remove the line if no client needs this one",
+    "modules cannot be loaded; JSON, Bloom filters, time series and search are built in. Remove the line if no client needs this one",
   ],
 ]);
 
@@ -336,6 +337,7 @@ export function isOfOtherRelease(name: string, args: readonly string[]): boolean
   if (lower === "loadmodule") return BUNDLED_MODULE.test(args[0] ?? "");
   if (lower === "search-default-scorer")
     return !SCORER_NAMES.includes(args.join(" ").toLowerCase());
+  if (setsSeriesDefault(lower, args)) return false;
   return otherReleases.has(lower) || OF_BUNDLED_MODULE.test(lower);
 }
 

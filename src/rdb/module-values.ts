@@ -5,6 +5,7 @@
  *     ReJSON-RL, version 4   a string of CBOR (cbor.ts); dkv only reads it
  *     MBbloom--, version 4   items, number of layers, options, expansion; for each layer: capacity, error rate, hashes,
  *                            bits per item, bits, 0, the bits as a string, items
+ *     TSDB-TYPE, up to 9     rdb-series.ts
  *
  * Other versions stay obstacles, and so do filters with the hashes or sizes of the module's early releases.
  */
@@ -17,7 +18,7 @@ import {
   FILTER_LIMITS,
   LAYERS_MAX,
 } from "../base/record/bloom-shape.ts";
-import { BLOOM_TYPE, JSON_TYPE, type ModuleType } from "../base/record/data-types.ts";
+import { BLOOM_TYPE, JSON_TYPE, type ModuleType, SERIES_TYPE } from "../base/record/data-types.ts";
 import { BeyondLimit, ensure } from "./byte-reader.ts";
 import { jsonOfCbor } from "./cbor.ts";
 import { ModuleItem, moduleIdOf } from "./foreign-values.ts";
@@ -27,6 +28,8 @@ import type { RdbWriter } from "./rdb-writer.ts";
 const DOCUMENT_ID = moduleIdOf(JSON_TYPE, 3);
 const CBOR_DOCUMENT_ID = moduleIdOf(JSON_TYPE, 4);
 const FILTER_ID = moduleIdOf(BLOOM_TYPE, 4);
+const FIRST_SERIES_ID = moduleIdOf(SERIES_TYPE, 0);
+const LAST_SERIES_ID = moduleIdOf(SERIES_TYPE, 9);
 const PIECE_BYTES = 64 * 1024;
 const TOO_LARGE = new BeyondLimit(`ERR a Bloom filter that is too large: ${FILTER_LIMITS}`);
 
@@ -36,13 +39,16 @@ export type FilterPart =
   | { readonly kind: "shape"; readonly shape: BloomShape };
 
 /** Reads the tag of the next item, which has to be `item`. */
-function tagged(reader: RdbReader, item: number): RdbReader {
+export function tagged(reader: RdbReader, item: number): RdbReader {
   ensure(reader.length() === item);
   return reader;
 }
 
-const unsigned = (reader: RdbReader): number => tagged(reader, ModuleItem.UNSIGNED).length();
+export const unsigned = (reader: RdbReader): number => tagged(reader, ModuleItem.UNSIGNED).length();
 const double = (reader: RdbReader): number => tagged(reader, ModuleItem.DOUBLE).double();
+/** As double(), but also NaN. */
+export const anyDouble = (reader: RdbReader): number =>
+  tagged(reader, ModuleItem.DOUBLE).take(8).readDoubleLE();
 
 const filterHead = (reader: RdbReader) => ({
   items: unsigned(reader),
@@ -55,6 +61,7 @@ const filterHead = (reader: RdbReader) => ({
 export function readModuleType(reader: RdbReader): ModuleType | undefined {
   const id = reader.uint64();
   if (id === DOCUMENT_ID || id === CBOR_DOCUMENT_ID) return JSON_TYPE;
+  if (id >= FIRST_SERIES_ID && id <= LAST_SERIES_ID) return SERIES_TYPE;
   return id === FILTER_ID && areKnownOptions(filterHead(reader).options) ? BLOOM_TYPE : undefined;
 }
 
@@ -99,14 +106,14 @@ function* readLayer(reader: RdbReader, bytesMax: number): Generator<FilterPart, 
   return { capacity, errorRate, hashes, bitsPerItem, bits, bytes, items: unsigned(reader) };
 }
 
-function writeUnsigned(writer: RdbWriter, ...values: number[]): void {
+export function writeUnsigned(writer: RdbWriter, ...values: (number | bigint)[]): void {
   for (const value of values) {
     writer.length(ModuleItem.UNSIGNED);
     writer.uint64(value);
   }
 }
 
-function writeDouble(writer: RdbWriter, value: number): void {
+export function writeDouble(writer: RdbWriter, value: number): void {
   writer.length(ModuleItem.DOUBLE);
   writer.double(value);
 }

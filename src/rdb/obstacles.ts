@@ -4,12 +4,13 @@
  */
 
 import type { OBSTACLE_KINDS } from "../base/obstacle-kinds.ts";
+import { CommandError } from "../base/reply-errors.ts";
 
 export type ObstacleKind = (typeof OBSTACLE_KINDS)[number];
 
 /** What each kind covers, for help texts. */
 export const OBSTACLE_MEANINGS: Readonly<Record<ObstacleKind, string>> = {
-  modules: "values and other data of modules, apart from JSON documents and Bloom filters",
+  modules: "data of modules, apart from the JSON, Bloom filters and time series that dkv holds",
   arrays: "arrays of Redis 8.8",
   oversized: "keys with a name, value or element beyond dkv's limits",
   databases: "keys in databases that dkv does not have",
@@ -20,7 +21,7 @@ export const OBSTACLE_MEANINGS: Readonly<Record<ObstacleKind, string>> = {
 
 export interface Obstacle {
   readonly kind: ObstacleKind;
-  /** Such as "a value of the module TSDB-TYPE". */
+  /** Such as "a value of the module TopK-TYPE". */
   readonly reason: string;
   /** Undefined if the obstacle is not one key. */
   readonly key?: Uint8Array | undefined;
@@ -62,6 +63,18 @@ export class ObstacleError extends Error {
   constructor(obstacle: Obstacle) {
     super(describe(obstacle));
     this.kind = obstacle.kind;
+  }
+}
+
+/** A value is of a kind that dkv does not have. */
+export class UnheldValue extends CommandError {
+  readonly kind: ObstacleKind;
+  readonly reason: string;
+
+  constructor({ kind, reason }: Obstacle) {
+    super(`ERR dkv cannot hold ${reason}: leave this key out`);
+    this.kind = kind;
+    this.reason = reason;
   }
 }
 
@@ -118,7 +131,7 @@ export class Obstacles {
     counts.set(name, (counts.get(name) ?? 0) + 1);
   }
 
-  /** Such as "3 (TSDB-TYPE: 2, array: 1)"; undefined if no key was skipped. */
+  /** Such as "3 (TopK-TYPE: 2, array: 1)"; undefined if no key was skipped. */
   get skippedKeys(): string | undefined {
     const counts = [...this.#skippedKeys];
     if (counts.length === 0) return undefined;

@@ -40,6 +40,7 @@ import {
   type ValueForm,
 } from "./rdb-values.ts";
 import { indexObstacle, type RdbIndex, readIndexes } from "./search-indexes.ts";
+import { unheldSeries } from "./series-rules.ts";
 
 const MAGIC = /^(?:REDIS(\d{4})|VALKEY(\d{3}))$/;
 const MAGIC_BYTES = 9;
@@ -304,6 +305,9 @@ export class RdbFile {
     try {
       yield* elements;
     } catch (error) {
+      // Its items can still be passed, and the checksum tells whether the file has changed.
+      if (error === BAD_FORMAT && this.#current!.form.type === "time series")
+        throw unheldSeries("that is malformed");
       throw this.explain(error);
     }
     this.#current!.end = this.offset;

@@ -24,6 +24,7 @@ import {
   type DataType,
   JSON_TYPE,
   type ModuleType,
+  SERIES_TYPE,
 } from "../base/record/data-types.ts";
 import { EXPIRY_MAX } from "../base/record/record.ts";
 import { CommandError } from "../base/reply-errors.ts";
@@ -34,7 +35,7 @@ import { passForeignValue, passKeyData, passModule } from "./foreign-values.ts";
 import { readIntset } from "./intset.ts";
 import { readListpack } from "./listpack.ts";
 import { type FilterPart, readDocument, readFilter, readModuleType } from "./module-values.ts";
-import type { Obstacle, ObstacleKind } from "./obstacles.ts";
+import { UnheldValue } from "./obstacles.ts";
 import {
   FOOTER_BYTES,
   ListPart,
@@ -46,6 +47,7 @@ import {
   type ScoredMember,
   VALKEY_VERSION,
 } from "./rdb-reader.ts";
+import { readSeries, type SeriesPart } from "./rdb-series.ts";
 import { passStream, readStream, type StreamPart } from "./rdb-stream.ts";
 import { readZiplist, readZipmap } from "./ziplist.ts";
 
@@ -70,6 +72,7 @@ type RdbValues = ByDataType<{
   /** The elements are the pieces of the text. */
   [JSON_TYPE]: { readonly type: "JSON document"; readonly elements: Iterable<Buffer> };
   [BLOOM_TYPE]: { readonly type: "Bloom filter"; readonly elements: Iterable<FilterPart> };
+  [SERIES_TYPE]: { readonly type: "time series"; readonly elements: Iterable<SeriesPart> };
 }>;
 
 export type RdbValue<Type extends DataType = DataType> = RdbValues[Type & keyof RdbValues];
@@ -80,16 +83,6 @@ export interface ValueForm {
   read(reader: RdbReader): RdbValue;
   /** Passes the value without decompressing or checking it. */
   pass(reader: RdbReader): void;
-}
-
-/** A payload holds a value of a kind that dkv does not have. */
-export class UnheldValue extends CommandError {
-  readonly kind: ObstacleKind;
-
-  constructor({ kind, reason }: Obstacle) {
-    super(`ERR dkv cannot hold ${reason}: leave this key out`);
-    this.kind = kind;
-  }
 }
 
 /** Returns an expiry that a record can hold. −1 stands for none, and becomes 0. */
@@ -261,6 +254,11 @@ const MODULE_FORMS: Readonly<Record<ModuleType, ValueForm>> = {
   [BLOOM_TYPE]: {
     type: "Bloom filter",
     read: (reader) => ({ type: "Bloom filter", elements: readFilter(reader) }),
+    pass: passModule,
+  },
+  [SERIES_TYPE]: {
+    type: "time series",
+    read: (reader) => ({ type: "time series", elements: readSeries(reader) }),
     pass: passModule,
   },
 };

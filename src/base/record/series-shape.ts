@@ -1,6 +1,8 @@
 /** All of a time series but its samples, and its limits. Texts have one character per byte. */
 
 export const SAMPLE_TIME_MAX = Number.MAX_SAFE_INTEGER;
+/** Bounds of CHUNK_SIZE, which is a multiple of 8. */
+export const SERIES_CHUNK_BYTES = { min: 48, max: 1 << 20 };
 const LABELS_MAX = 256;
 const RULES_MAX = 64;
 const TEXT_BYTES_MAX = 24 * 1024;

@@ -33,6 +33,8 @@ const INVALID_IDLETIME = "ERR Invalid IDLETIME value, must be >= 0";
 const INVALID_FREQ = "ERR Invalid FREQ value, must be >= 0 and <= 255";
 const NOT_INTACT = "ERR DUMP payload version or checksum are wrong";
 const FREQ_MAX = 255;
+/** The work for a byte of a time series, in elements: it may stand for hundreds of samples. */
+const SERIES_BYTE_WORK = 16;
 
 interface RestoreOptions {
   readonly replaces: boolean;
@@ -103,8 +105,10 @@ const restoreElements = (context: CommandContext, borrowed: Buffer): BuiltValue 
     const source = { byteLength: payload.length, readAgain: () => readPayload(payload, admit) };
     return yield* inputOf(value).restore({ store, job, expiryMs }, value, source);
   }
+  const isSeries = payload[0] === RdbType.MODULE && readPayload(payload).type === "time series";
   // A compressed payload may have more elements than bytes.
-  return runJob(context, { sources: [], target: keyAt(context, 1), size: payload.length, steps });
+  const size = payload.length * (isSeries ? SERIES_BYTE_WORK : 1);
+  return runJob(context, { sources: [], target: keyAt(context, 1), size, steps });
 };
 
 const restore = (context: CommandContext): void => {

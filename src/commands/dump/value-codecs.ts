@@ -1,7 +1,7 @@
 /** A row for each type: how its values leave the store in Redis's format, and how they enter it. */
 
 import { unreachable } from "../../base/assert.ts";
-import { BLOOM_TYPE, type DataType, JSON_TYPE } from "../../base/record/data-types.ts";
+import { BLOOM_TYPE, type DataType, JSON_TYPE, SERIES_TYPE } from "../../base/record/data-types.ts";
 import { ensure } from "../../rdb/byte-reader.ts";
 import { REDIS_70, REDIS_72 } from "../../rdb/rdb-dialects.ts";
 import { RdbType } from "../../rdb/rdb-reader.ts";
@@ -16,6 +16,7 @@ import { Hash } from "../../store/types/collections/hash.ts";
 import { loadDocument } from "../../store/types/json/whole-text.ts";
 import { openSelected } from "../shared/job-sources.ts";
 import { buildCollection, type CollectionValue } from "./collection-restore.ts";
+import { buildSeries } from "./series-restore.ts";
 import { buildStream, checkStream } from "./stream-restore.ts";
 import type { ValueFacts, ValueOutput } from "./value-writer.ts";
 
@@ -153,6 +154,17 @@ const CODECS: ValueCodecs = {
     build: buildFilter,
     restore: buildFilter,
   },
+  [SERIES_TYPE]: {
+    ...OF_MODULE,
+    count: ({ series }) => ({ count: series.open().count, fieldExpiry: 0 }),
+    write: (values, facts) => values.series(facts),
+    build: ({ store, job }, { elements }) => buildSeries(job, store.series, elements),
+    *restore({ store, job }, { elements }, payload) {
+      // A fault after the first page would end the whole transaction.
+      for (const _ of elements) yield;
+      return yield* buildSeries(job, store.series, payload.readAgain().elements);
+    },
+  },
 };
 
 /** Describes a key of the selected database; undefined if it does not exist. REQUIRES: a unit is open. */
@@ -173,5 +185,6 @@ export function factsOf(store: Store, key: Buffer): ValueFacts | undefined {
 export function inputOf(value: Exclude<RdbValue, { type: "string" }>): ValueInput<RdbValue> {
   if (value.type === "JSON document") return CODECS[JSON_TYPE];
   if (value.type === "Bloom filter") return CODECS[BLOOM_TYPE];
+  if (value.type === "time series") return CODECS[SERIES_TYPE];
   return CODECS[value.type === "sorted set" ? "zset" : value.type];
 }

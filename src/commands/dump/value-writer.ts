@@ -10,8 +10,10 @@
  */
 
 import { BloomShape } from "../../base/record/bloom-shape.ts";
+import { SAMPLE_TIME_MAX } from "../../base/record/series-shape.ts";
 import { wrapDocument, wrapFilter } from "../../rdb/module-values.ts";
 import type { RdbDialect } from "../../rdb/rdb-dialects.ts";
+import { type SeriesOutline, SeriesWriter } from "../../rdb/rdb-series.ts";
 import type { RdbWriter } from "../../rdb/rdb-writer.ts";
 import type { Job, Outlet, Steps } from "../../store/jobs/job.ts";
 import type { Store } from "../../store/store.ts";
@@ -19,6 +21,7 @@ import type { Hash } from "../../store/types/collections/hash.ts";
 import { PageContent } from "../../store/types/collections/page.ts";
 import type { SortedSet } from "../../store/types/collections/sorted-set.ts";
 import { writeDocument } from "../../store/types/json/whole-text.ts";
+import { Samples } from "../../store/types/series/runs.ts";
 import { openSource, type SourceElements } from "../shared/job-sources.ts";
 import { StreamWriter } from "./stream-writer.ts";
 
@@ -45,7 +48,7 @@ export interface ValueFacts {
   /** A PageContent; 0 for a string. */
   readonly content: number;
   readonly output: ValueOutput;
-  /** Bytes of a string, a document or a filter, elements of a collection, entries of a stream. */
+  /** Bytes of a string, a document or a filter, elements of a collection, entries of a stream, samples of a series. */
   readonly count: number;
   readonly expiry: number;
   /** The earliest expiry of a field; 0 if none expires. */
@@ -121,6 +124,29 @@ export class ValueWriter {
     const read: ReadSlice = (from, to, slice) =>
       store.filter.open().read(from, slice.subarray(0, to - from));
     yield* wrapFilter(writer, shape!, (bytes) => this.#nextBytes(key, bytes, read));
+  }
+
+  *series({ key, count }: ValueFacts): Steps {
+    const { store, job, writer, outlet } = this.#parts;
+    let outline: SeriesOutline | undefined;
+    yield () => {
+      job.select(key);
+      const { root, last } = store.series.open();
+      outline = { shape: root.shape, last };
+    };
+    const chunks = new SeriesWriter(writer, { ...outline!, key: key.toString("latin1"), count });
+    for (let from = 0; !chunks.isDone; ) {
+      const samples = new Samples();
+      yield () => {
+        job.select(key);
+        samples.count = 0;
+        store.series.open().samples.read(from, SAMPLE_TIME_MAX, chunks.chunkSamples, samples);
+      };
+      chunks.chunk(samples);
+      from = (samples.times.at(-1) ?? 0) + 1;
+      this.doneCount += samples.count;
+      if (outlet.isFull) yield* outlet.flush();
+    }
   }
 
   *#nextBytes(key: Buffer, count: number, read: ReadSlice): Steps {

@@ -7,9 +7,11 @@
 import { KEY_BYTES_MAX } from "../../base/record/record.ts";
 import {
   Aggregation,
+  DEFAULT_SHAPE,
   DuplicatePolicy,
   excessOf,
   SAMPLE_TIME_MAX,
+  SERIES_CHUNK_BYTES,
   type SeriesLabel,
   type SeriesShape,
 } from "../../base/record/series-shape.ts";
@@ -20,13 +22,13 @@ import type { CommandContext } from "../../execution/handler.ts";
 import type { Request } from "../../resp/request.ts";
 import type { Series } from "../../store/types/series/series.ts";
 import { countLookup } from "../shared/lookups.ts";
+import { compareRelease } from "../shared/source-release.ts";
 
 export const seriesError = (text: string): CommandError => new CommandError(`ERR TSDB: ${text}`);
 
 const ARGUMENTS_MAX = 2048;
 const REQUEST_BYTES_MAX = 1 << 20;
-const CHUNK_BYTES_MIN = 48;
-const CHUNK_BYTES_MAX = 1 << 20;
+const { min: CHUNK_BYTES_MIN, max: CHUNK_BYTES_MAX } = SERIES_CHUNK_BYTES;
 const LONG_KEY = new CommandError(KEY_TOO_LONG);
 const NO_KEY = seriesError("the key does not exist");
 const BAD_VALUE = seriesError("invalid value");
@@ -57,6 +59,10 @@ export const existingSeries = (context: CommandContext, index: number): Series =
   return series;
 };
 
+/** Returns true if a feed names a series that is missing. Its import has left that out, so the command has no effect. */
+export const isLeftOut = (context: CommandContext, index: number): boolean =>
+  context.client.isFeed && !selectSeries(context, index).open().exists;
+
 /** As existingSeries() for argument 1, and counts the lookup. */
 export const seriesForRead = (context: CommandContext): Series => {
   const series = selectSeries(context, 1).open();
@@ -86,11 +92,12 @@ export const sampleTimeAt = (
 };
 
 export const sampleValueAt = (
-  { request }: CommandContext,
+  { request, client }: CommandContext,
   index: number,
 ): number | CommandError => {
   const value = numberAt(request, index);
-  return Number.isFinite(value) ? value : BAD_VALUE;
+  // An import also brings the sums that have overflowed.
+  return Number.isFinite(value) || (client.isFeed && !Number.isNaN(value)) ? value : BAD_VALUE;
 };
 
 /** Reads the two ends of a range from argument `index` on. */
@@ -214,4 +221,24 @@ export const fitting = (shape: SeriesShape): SeriesShape => {
   const excess = excessOf(shape);
   if (excess !== undefined) throw seriesError(excess);
   return shape;
+};
+
+export const defaultPolicy = ({ server }: CommandContext): DuplicatePolicy =>
+  DuplicatePolicy[server.config.get("ts-duplicate-policy")];
+
+/** Returns the shape of a new series: the settings from argument `first` on, and the directives for the others. */
+export const newShape = (context: CommandContext, first: number): SeriesShape => {
+  const { config } = context.server;
+  // Before Redis 8 a series does not keep the default policy.
+  const keepsPolicy = config.isSet("ts-duplicate-policy") && !(compareRelease(context, 8, 0) < 0);
+  return fitting({
+    ...DEFAULT_SHAPE,
+    retention: config.get("ts-retention-policy"),
+    chunkBytes: config.get("ts-chunk-size-bytes"),
+    isCompressed: config.get("ts-encoding") === "compressed",
+    policy: keepsPolicy ? defaultPolicy(context) : undefined,
+    ignoredTime: config.get("ts-ignore-max-time-diff"),
+    ignoredValue: config.get("ts-ignore-max-val-diff"),
+    ...settingsAt(context.request, first),
+  });
 };

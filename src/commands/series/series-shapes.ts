@@ -1,6 +1,5 @@
 /** TS.CREATE, TS.ALTER, TS.CREATERULE, TS.DELETERULE and TS.INFO. */
 import {
-  DEFAULT_SHAPE,
   nameOfAggregation,
   nameOfPolicy,
   SAMPLE_TIME_MAX,
@@ -8,8 +7,13 @@ import {
 } from "../../base/record/series-shape.ts";
 import { formatShortest } from "../../base/text/double.ts";
 import { isWord, keysFit } from "../../execution/arguments.ts";
+import { inSteps } from "../../execution/command-steps.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
+import { ensure } from "../../rdb/byte-reader.ts";
+import type { SeriesOutline } from "../../rdb/rdb-series.ts";
+import { readPayload } from "../../rdb/rdb-values.ts";
 import type { ReplyWriter } from "../../resp/reply-writer.ts";
+import type { Steps } from "../../store/jobs/job.ts";
 import { Bucket } from "../../store/types/series/bucket.ts";
 import { rulesAt } from "../shared/series-links.ts";
 import {
@@ -17,6 +21,9 @@ import {
   aggregationAt,
   existingSeries,
   fitting,
+  isLeftOut,
+  newShape,
+  requireShort,
   selectSeries,
   seriesError,
   seriesForRead,
@@ -28,7 +35,7 @@ import {
 import { beginEntries, beginEntry, replyLabels, replyOptional } from "./series-replies.ts";
 
 function create(context: CommandContext): void {
-  const shape = fitting({ ...DEFAULT_SHAPE, ...settingsAt(context.request, 2) });
+  const shape = newShape(context, 2);
   const series = selectSeries(context, 1);
   if (!series.tryOpen() || series.exists) throw seriesError("key already exists");
   series.reshape(shape);
@@ -36,13 +43,46 @@ function create(context: CommandContext): void {
   context.reply.ok();
 }
 
-function alter(context: CommandContext): void {
+function outlineAt({ request }: CommandContext, index: number): SeriesOutline {
+  requireShort(request);
+  const payload = Buffer.from(request.latin1(index), "latin1");
+  // An outline has no compressed string.
+  const value = readPayload(payload, () => ensure(false));
+  ensure(value.type === "time series");
+  const [, , end] = value.elements;
+  ensure(end?.kind === "end");
+  return end;
+}
+
+/**
+ * TS.ALTER key _SHAPE payload, with which an import sets the whole shape. If the payload has the newest sample, its open buckets
+ * count. If it has none, they are computed.
+ */
+function* adoptShape(context: CommandContext): Steps {
+  const { shape, last } = outlineAt(context, 3);
+  const { lastTime, isCompressed } = existingSeries(context, 1).root;
+  ensure(last === undefined || last.time === lastTime);
+  const rules = rulesAt(context, 1);
+  rules.change({ ...shape, isCompressed });
+  if (last === undefined && lastTime >= 0) yield* rules.repair(lastTime, lastTime);
+  context.reply.ok();
+}
+
+function alter(context: CommandContext): Steps | undefined {
+  const { client, request, reply } = context;
+  if (client.isFeed && request.count === 4 && isWord(request, 2, "_shape"))
+    return adoptShape(context);
+  if (!isLeftOut(context, 1)) changeSettings(context);
+  reply.ok();
+  return undefined;
+}
+
+function changeSettings(context: CommandContext): void {
   const settings = settingsAt(context.request, 2);
   const series = existingSeries(context, 1);
   const { shape, isCompressed } = series.root;
   series.reshape(fitting({ ...shape, ...settings, isCompressed }));
   series.save();
-  context.reply.ok();
 }
 
 function createRule(context: CommandContext): void {
@@ -52,6 +92,10 @@ function createRule(context: CommandContext): void {
   const alignment = request.count === 7 ? wholeAt(request, 6) : 0;
   if (!(alignment >= 0 && alignment <= SAMPLE_TIME_MAX)) throw unparsed("alignTimestamp");
   if (!keysFit(context, 1, 3, 1)) return;
+  if (isLeftOut(context, 1) || isLeftOut(context, 2)) {
+    reply.ok();
+    return;
+  }
   const rule = { ...new Bucket({ ...grid, alignment }), destination: request.latin1(2) };
   if (rule.destination === request.latin1(1))
     throw seriesError("the source key and destination key should be different");
@@ -71,12 +115,13 @@ function createRule(context: CommandContext): void {
 
 function deleteRule(context: CommandContext): void {
   if (!keysFit(context, 1, 3, 1)) return;
-  existingSeries(context, 1);
+  if (!isLeftOut(context, 1)) existingSeries(context, 1);
   const { rules } = rulesAt(context, 1).linkedShape();
   const kept = rules.filter(({ destination }) => destination !== context.request.latin1(2));
-  if (kept.length === rules.length) throw seriesError("compaction rule does not exist");
-  rulesAt(context, 1).change({ rules: kept });
-  rulesAt(context, 2).change({ source: undefined });
+  if (kept.length < rules.length) {
+    rulesAt(context, 1).change({ rules: kept });
+    rulesAt(context, 2).change({ source: undefined });
+  } else if (!context.client.isFeed) throw seriesError("compaction rule does not exist");
   context.reply.ok();
 }
 
@@ -138,7 +183,7 @@ function info(context: CommandContext): void {
 
 export const SERIES_SHAPE_HANDLERS: Handlers = {
   "ts.create": create,
-  "ts.alter": alter,
+  "ts.alter": inSteps(alter),
   "ts.createrule": createRule,
   "ts.deleterule": deleteRule,
   "ts.info": info,

@@ -3,28 +3,29 @@
  *
  * Hot: add. Only a late sample of a series with rules takes steps.
  */
-import { DEFAULT_SHAPE, DuplicatePolicy } from "../../base/record/series-shape.ts";
-import { CommandError } from "../../base/reply-errors.ts";
-import { isSameKey, keysFit } from "../../execution/arguments.ts";
+import { DuplicatePolicy, SAMPLE_TIME_MAX } from "../../base/record/series-shape.ts";
+import { CommandError, Refusal } from "../../base/reply-errors.ts";
+import { isSameKey, isWord, keysFit } from "../../execution/arguments.ts";
 import { inSteps } from "../../execution/command-steps.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import type { Steps } from "../../store/jobs/job.ts";
 import { Bucket } from "../../store/types/series/bucket.ts";
-import type { AddOutcome, Series } from "../../store/types/series/series.ts";
+import type { AddOutcome } from "../../store/types/series/series.ts";
 import { rulesAt } from "../shared/series-links.ts";
 import {
   afterOption,
   BAD_TIME,
   boundsAt,
+  defaultPolicy,
   existingSeries,
-  fitting,
+  isLeftOut,
+  newShape,
   numberAt,
   policyOption,
   sampleTimeAt,
   sampleValueAt,
   selectSeries,
   seriesError,
-  settingsAt,
   wrongArity,
 } from "./series-arguments.ts";
 
@@ -34,6 +35,10 @@ const NO_SERIES = seriesError("the key is not a TSDB key");
 const TOO_OLD = seriesError("Timestamp is older than retention");
 const BLOCKED = seriesError(
   "Error at upsert, update is not supported when DUPLICATE_POLICY is set to BLOCK mode",
+);
+/** A Refusal, since an error within TS.MADD's reply would not stop a feed. */
+const UNKNOWN_POLICY = new Refusal(
+  "ERR TSDB: a duplicate sample in a series without a policy: set ts-duplicate-policy to the source's default",
 );
 const BAD_CHANGE = seriesError("invalid increase/decrease value");
 const BEFORE_LAST = new CommandError(
@@ -50,14 +55,30 @@ const valid = (answer: Answer): number => {
   throw answer;
 };
 
-const answerOf = ({ root }: Series, outcome: AddOutcome, time: number): Answer => {
+const answerOf = (context: CommandContext, outcome: AddOutcome, time: number): Answer => {
+  const { store, client, server } = context;
+  const { root } = store.series;
   if (outcome === "appended" || outcome === "late") return time;
   if (outcome === "ignored") return root.lastTime;
-  return outcome === "blocked" ? BLOCKED : TOO_OLD;
+  if (!client.isFeed) return outcome === "blocked" ? BLOCKED : TOO_OLD;
+  // Older releases of Redis also pass on the samples that they have refused. But the source may have another default policy.
+  const isPolicyKnown = root.policy !== undefined || server.config.isSet("ts-duplicate-policy");
+  if (outcome === "blocked" && !isPolicyKnown) throw UNKNOWN_POLICY;
+  return time;
 };
 
-const policyOf = ({ store }: CommandContext): DuplicatePolicy =>
-  store.series.root.policy ?? DuplicatePolicy.block;
+const policyOf = (context: CommandContext): DuplicatePolicy =>
+  context.store.series.root.policy ?? defaultPolicy(context);
+
+/** Older releases of Redis pass `*` on as it is. A feed runs many such commands within a millisecond, and each is a new sample. */
+const ownTime = (
+  { client, request, store }: CommandContext,
+  index: number,
+  time: number,
+): number =>
+  client.isFeed && isWord(request, index, "*")
+    ? Math.min(Math.max(time, store.series.root.lastTime + 1), SAMPLE_TIME_MAX)
+    : time;
 
 /** Saves the series of argument `index`, and writes the buckets that have closed. */
 const save = (context: CommandContext, index: number): void => {
@@ -83,8 +104,9 @@ const addOne = (
   policy: DuplicatePolicy,
 ): Steps | undefined => {
   const { series } = context.store;
+  if (series.dependsOnSource) rulesAt(context, 1).openForAdd();
   const outcome = series.add(time, value, policy);
-  const answer = valid(answerOf(series, outcome, time));
+  const answer = valid(answerOf(context, outcome, time));
   if (outcome !== "ignored") save(context, 1);
   if (outcome === "late" && series.root.ruleCount > 0)
     return repairThenReply(context, time, time, answer);
@@ -92,8 +114,8 @@ const addOne = (
   return undefined;
 };
 
-const create = ({ store, request }: CommandContext, first: number): void =>
-  store.series.reshape(fitting({ ...DEFAULT_SHAPE, ...settingsAt(request, first) }));
+const create = (context: CommandContext, first: number): void =>
+  context.store.series.reshape(newShape(context, first));
 
 const add = (context: CommandContext): Steps | undefined => {
   const value = valid(sampleValueAt(context, 3));
@@ -102,20 +124,22 @@ const add = (context: CommandContext): Steps | undefined => {
   if (!series.tryOpen()) throw NO_SERIES;
   if (!series.exists) create(context, 4);
   const policy = series.exists ? policyOption(context.request, 4, "on_duplicate") : undefined;
-  return addOne(context, time, value, policy ?? policyOf(context));
+  return addOne(context, ownTime(context, 2, time), value, policy ?? policyOf(context));
 };
 
 const increase = (context: CommandContext, sign: 1 | -1): Steps | undefined => {
-  const { request, store } = context;
+  const { request, store, client } = context;
   const series = selectSeries(context, 1).open();
   const value = series.root.lastValue + sign * numberAt(request, 2);
-  if (!Number.isFinite(value)) throw BAD_CHANGE;
+  if (client.isFeed ? Number.isNaN(value) : !Number.isFinite(value)) throw BAD_CHANGE;
   const index = afterOption(request, 3, "timestamp");
   if (index === request.count) throw BAD_TIME;
   const time = index === 0 ? Math.floor(store.nowMs) : valid(sampleTimeAt(context, index));
-  if (time < series.root.lastTime) throw BEFORE_LAST;
+  const { lastTime } = series.root;
+  // Redis passes this command on without its time, and its clock may be ahead.
+  if (time < lastTime && !client.isFeed) throw BEFORE_LAST;
   if (!series.exists) create(context, 3);
-  return addOne(context, time, value, DuplicatePolicy.last);
+  return addOne(context, Math.max(time, lastTime), value, DuplicatePolicy.last);
 };
 
 /** Adds the sample whose key is argument `index` to the open series, and appends its answer. */
@@ -131,8 +155,9 @@ const addAt = (
   else if (typeof time !== "number") answers.push(time);
   else if (!series.exists) answers.push(NO_SERIES);
   else {
-    const outcome = series.add(time, value, policyOf(context));
-    answers.push(answerOf(series, outcome, time));
+    const own = ownTime(context, index + 1, time);
+    const outcome = series.add(own, value, policyOf(context));
+    answers.push(answerOf(context, outcome, own));
     return outcome;
   }
   return undefined;
@@ -146,6 +171,7 @@ const addOfKey = (context: CommandContext, first: number, answers: Answer[]): bo
   let isChanged = false;
   let needsRepair = false;
   series.tryOpen();
+  if (series.dependsOnSource) rulesAt(context, first).openForAdd();
   for (
     let at = first;
     at < end && !needsRepair && isSameKey(context, first, at);
@@ -186,6 +212,7 @@ function* addMany(context: CommandContext): Steps {
 
 const remove = (context: CommandContext): Steps | undefined => {
   const { from, to } = boundsAt(context.request, 2);
+  if (isLeftOut(context, 1)) return void context.reply.integer(0);
   const { keptFrom } = existingSeries(context, 1).samples;
   const { rules } = rulesAt(context, 1).linkedShape();
   if (keptFrom > 0 && rules.some((rule) => new Bucket(rule).startOf(from) < keptFrom))

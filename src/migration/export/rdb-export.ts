@@ -97,6 +97,7 @@ class RdbExport {
   #consumerCount = 0;
   #hasDocuments = false;
   #hasFilters = false;
+  #hasSeries = false;
   #highestDatabase = 0;
   #libraries: LibraryVersion[] = [];
   #catalog: IndexCatalog = [];
@@ -283,6 +284,7 @@ class RdbExport {
     }
     this.#hasDocuments ||= facts?.content === PageContent.JSON;
     this.#hasFilters ||= facts?.content === PageContent.BLOOM;
+    this.#hasSeries ||= facts?.content === PageContent.SERIES;
     const keepsExpiries = dialect.fieldExpiries !== undefined || this.#commands !== undefined;
     if (facts !== undefined && facts.fieldExpiry !== 0 && !keepsExpiries)
       throw new ExportError(
@@ -329,6 +331,10 @@ class RdbExport {
       note("the file has JSON documents: the server that loads it needs a module for JSON");
     if (this.#hasFilters)
       note("the file has Bloom filters: the server that loads it needs Redis's module for them");
+    if (this.#hasSeries)
+      note(
+        "the file has time series: the server that loads it needs RedisTimeSeries 1.12 or later",
+      );
     for (const words of commandsOf(this.#catalog)) {
       const line = words.map((word) => quoteBytes(Buffer.from(word, "latin1"))).join(" ");
       note(`the file has no search indexes: after it is loaded, send ${line}`);

@@ -7,13 +7,16 @@
 
 import { missingCase } from "../../base/assert.ts";
 import { CHUNK_BYTES } from "../../base/record/record.ts";
+import { textsOf } from "../../base/record/series-shape.ts";
 import type { FilterPart } from "../../rdb/module-values.ts";
+import type { SeriesPart } from "../../rdb/rdb-series.ts";
 import { bytesOfStrings, type StreamPart } from "../../rdb/rdb-stream.ts";
 import type { RdbValue } from "../../rdb/rdb-values.ts";
 import { SHORT_KEY_BYTES_MAX } from "../../store/records/long-keys.ts";
 import type { Store } from "../../store/store.ts";
 import { partsFor } from "../../store/types/bloom/bloom-record.ts";
 import { INLINE_BYTES_MAX } from "../../store/types/collections/long-strings.ts";
+import { encodeRun, RUN_SAMPLES_MAX, Samples } from "../../store/types/series/runs.ts";
 
 /** A record has so many bytes in a table besides its key and value, and a part some more. */
 const RECORD_BYTES = 24;
@@ -29,6 +32,10 @@ const PENDING_BYTES = 96;
 const HASHED_PAGE_BYTES = 224;
 const ORDERED_PAGE_BYTES = 512;
 const DOCUMENT_PAGE_BYTES = 1024;
+const SERIES_PAGE_BYTES = 1024;
+/** The root of a series has so many bytes, and more for each rule and each sample of its tail. */
+const SERIES_ROOT_BYTES = 128;
+const RULE_BYTES = 56;
 /** An element that waits on disk for its sort has so many bytes more, and waits so often. */
 const SORTED_ELEMENT_BYTES = 20;
 const SORT_PASSES = 3;
@@ -88,7 +95,7 @@ export class ValueSurvey {
   readonly #ordered = new PageTally();
   readonly #names = new Set<string>();
   #notedBytes = 0;
-  /** Stored bytes of a document or a filter. */
+  /** Stored bytes of a document, a filter or a series. */
   #moduleBytes = 0;
   /** Whether the value may be beyond a limit, or repeats a name. */
   needsTrial: boolean;
@@ -119,6 +126,7 @@ export class ValueSurvey {
       for (const member of value.elements) yield this.#addName(member, 0, false);
     else if (value.type === "JSON document") yield* this.#addDocument(value.elements);
     else if (value.type === "Bloom filter") yield* this.#addFilter(value.elements);
+    else if (value.type === "time series") yield* this.#addSeries(value.elements);
     else missingCase(value);
   }
 
@@ -134,6 +142,28 @@ export class ValueSurvey {
       const { length } = part.kind === "bits" ? part.bytes : part.shape;
       yield this.#addParts(length, partsFor(length));
     }
+  }
+
+  *#addSeries(parts: Iterable<SeriesPart>): Generator<void> {
+    const run = new Samples();
+    let isCompressed = true;
+    let bytes = SERIES_ROOT_BYTES;
+    for (const part of parts) {
+      if (part.kind === "start") isCompressed = part.shape.isCompressed;
+      else if (part.kind === "end")
+        bytes += textsOf(part.shape).join("  ").length + part.shape.rules.length * RULE_BYTES;
+      else
+        for (const [at, time] of part.times.entries()) {
+          if (run.count === RUN_SAMPLES_MAX) {
+            bytes += ENTRY_BYTES + encodeRun(run, 0, run.count, isCompressed);
+            run.count = 0;
+          }
+          run.add(time, part.values[at]!);
+        }
+      yield;
+    }
+    bytes += run.count * 2 * NUMBER_BYTES;
+    this.#addParts(bytes, Math.ceil(bytes / SERIES_PAGE_BYTES));
   }
 
   #addParts(bytes: number, count: number): void {

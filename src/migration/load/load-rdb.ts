@@ -30,7 +30,7 @@ import type { ServerContext } from "../../execution/handler.ts";
 import { encodeVersions, type LibraryVersion } from "../../execution/scripts/function-libraries.ts";
 import { BeyondLimit } from "../../rdb/byte-reader.ts";
 import type { ImportReport } from "../../rdb/import-report.ts";
-import { shownKey } from "../../rdb/obstacles.ts";
+import { type Obstacle, shownKey, UnheldValue } from "../../rdb/obstacles.ts";
 import { RdbFile, type RdbKey, StringBatch } from "../../rdb/rdb-file.ts";
 import type { RdbIndex } from "../../rdb/search-indexes.ts";
 import { indexesOf } from "../../search/index/indexes.ts";
@@ -95,6 +95,11 @@ export interface LoadedRdb {
 type ElementCounts = Omit<BuiltValue, "save">;
 
 const reasonOf = ({ reply }: CommandError | Refusal): string => reply.replace(/^[A-Z]+ /, "");
+
+const obstacleOf = (error: CommandError | Refusal): Obstacle =>
+  error instanceof UnheldValue
+    ? { kind: error.kind, reason: error.reason }
+    : { kind: "oversized", reason: reasonOf(error) };
 
 const isBeyondLimit = (error: unknown): error is CommandError | Refusal =>
   error instanceof CommandError || error === KEY_TOO_LONG || error === OUT_OF_MEMORY;
@@ -278,13 +283,7 @@ class RdbLoad {
     } catch (thrown) {
       const error = thrown === JOB_FAILED ? this.#jobError : thrown;
       if (!isBeyondLimit(error)) throw error;
-      this.#report.obstacles.meet({
-        kind: "oversized",
-        reason: reasonOf(error),
-        key,
-        database,
-        type,
-      });
+      this.#report.obstacles.meet({ ...obstacleOf(error), key, database, type });
     } finally {
       this.#rdb.onLongText = undefined;
     }
@@ -297,7 +296,7 @@ class RdbLoad {
     try {
       await this.#walk(elements);
     } catch (error) {
-      if (!(error instanceof BeyondLimit)) throw error;
+      if (!(error instanceof BeyondLimit || error instanceof UnheldValue)) throw error;
     }
   }
 

@@ -4,6 +4,8 @@
  *
  * Hot: once for each command. Nothing is allocated for a batch without obstacles.
  */
+
+import type { SlotHash } from "../../base/slots/slot.ts";
 import {
   isIndexCommand,
   type Obstacle,
@@ -12,12 +14,15 @@ import {
 } from "../../rdb/obstacles.ts";
 import { BatchRows, CommandBatch } from "./batch.ts";
 import { EncodedCommand, NameTable } from "./encoded-command.ts";
+import { admitSeriesCommand } from "./series-obstacles.ts";
 
 export interface FilterLimits {
   /** The names of the commands that the target knows, in lower case. */
   readonly commands: Iterable<string>;
   readonly databases: number;
   readonly valueBytesMax: number;
+  /** Given if the target is sharded: a rule of a time series then holds only within a slot. */
+  readonly linkHash?: SlotHash | undefined;
 }
 
 /** These commands do the same in every database. */
@@ -43,7 +48,8 @@ const inFirstDatabase = (batch: CommandBatch, index: number): CommandBatch => {
 export class CommandFilter {
   readonly #limits: FilterLimits;
   readonly #obstacles: Obstacles;
-  readonly #known: NameTable<true>;
+  /** True for a command on time series. */
+  readonly #known: NameTable<boolean>;
   readonly #words = new EncodedCommand();
   /** Commands that have passed, without SELECT. */
   passedCount = 0;
@@ -54,7 +60,7 @@ export class CommandFilter {
     this.#limits = limits;
     this.#obstacles = obstacles;
     const known = [...limits.commands].filter((name) => !obstacles.skipsCommand(name));
-    this.#known = new NameTable(known.map((name) => [name, true] as const));
+    this.#known = new NameTable(known.map((name) => [name, name.startsWith("ts.")] as const));
   }
 
   get databaseCount(): number {
@@ -85,20 +91,33 @@ export class CommandFilter {
     // Each part selects its first database itself.
     if (words.is(0, "select"))
       return database < databases && batch.databaseBefore(index + 1) < databases;
-    const problem = this.#problemOf(batch, index, database);
-    if (problem === undefined) this.passedCount++;
-    else {
+    const isOfSeries = this.#known.find(words);
+    const problem =
+      isOfSeries === undefined ? this.#unknown : this.#problemOf(batch, index, database);
+    if (problem !== undefined) {
       const key = words.count > 1 && problem.kind !== "commands" ? words.word(1) : undefined;
       this.#obstacles.meet({ ...problem, key, database });
+      return false;
     }
-    return problem === undefined;
+    if (isOfSeries) {
+      words.read(batch.bytes, batch.startOf(index));
+      if (!admitSeriesCommand(words, database, this.#obstacles, this.#limits.linkHash))
+        return false;
+    }
+    this.passedCount++;
+    return true;
+  }
+
+  get #unknown(): Obstacle {
+    return {
+      kind: kindOfCommand(this.#words.lower(0)),
+      reason: `dkv has no command ${this.#name}`,
+    };
   }
 
   #problemOf(batch: CommandBatch, index: number, database: number): Obstacle | undefined {
     const { databases, valueBytesMax } = this.#limits;
     const words = this.#words;
-    if (this.#known.find(words) === undefined)
-      return { kind: kindOfCommand(words.lower(0)), reason: `dkv has no command ${this.#name}` };
     if (database >= databases && !OF_SERVER.has(words.lower(0)))
       return { kind: "databases", reason: `dkv's last database is ${databases - 1}` };
     if (batch.startOf(index + 1) - batch.startOf(index) <= valueBytesMax) return undefined;

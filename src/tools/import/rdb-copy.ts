@@ -14,15 +14,25 @@ import { CommandError } from "../../base/reply-errors.ts";
 import { countText } from "../../base/text/figures.ts";
 import { BAD_FORMAT, BeyondLimit } from "../../rdb/byte-reader.ts";
 import { ImportReport } from "../../rdb/import-report.ts";
-import { type Obstacle, type ObstacleKind, Obstacles, shownKey } from "../../rdb/obstacles.ts";
+import {
+  type Obstacle,
+  type ObstacleKind,
+  Obstacles,
+  shownKey,
+  UnheldValue,
+} from "../../rdb/obstacles.ts";
 import { RdbFile, type RdbKey } from "../../rdb/rdb-file.ts";
 import { RDB_VERSION } from "../../rdb/rdb-reader.ts";
+import type { SeriesPart } from "../../rdb/rdb-series.ts";
+import type { RdbValue } from "../../rdb/rdb-values.ts";
 import { NEWER_SOURCE_HINT } from "../../rdb/redis-files.ts";
 import type { RdbIndex } from "../../rdb/search-indexes.ts";
+import { NAN_SAMPLE } from "../../rdb/series-rules.ts";
 import type { Words } from "../../resp/request-encoder.ts";
 import { checkPathBytes, pathLengths } from "./document-commands.ts";
 import type { ImportPass } from "./import-pass.ts";
 import type { ImportRequest } from "./import-request.ts";
+import { checkLinks, requireSeries } from "./series-commands.ts";
 import type { TargetFacts } from "./target-facts.ts";
 import { StreamOutline, temporaryKey, valueCommands } from "./value-commands.ts";
 
@@ -63,6 +73,9 @@ const LONG_KEY_PRODUCT_MAX = 2 ** 33;
 const isLua = (code: Buffer) => /^#!lua\s/i.test(code.toString("latin1", 0, 6));
 const libraryName = (code: Buffer) =>
   /^.*\sname=["']?(\w+)/i.exec(code.toString("latin1"))?.[1] ?? "";
+
+const kindOf = (error: BeyondLimit | UnheldValue): ObstacleKind =>
+  error instanceof UnheldValue ? error.kind : "oversized";
 
 function isMatched({ match }: ImportRequest, key: Uint8Array): boolean {
   return match?.matches(key, 0, key.length) ?? true;
@@ -218,10 +231,7 @@ export class RdbCopy {
       if (value.type === "string") return true;
       const outline = value.type === "stream" ? new StreamOutline() : undefined;
       let count = 0;
-      const isDocument = value.type === "JSON document";
-      for (const element of isDocument
-        ? this.#checkDocument(rdb, value.elements, start)
-        : value.elements) {
+      for (const element of this.#checked(rdb, item, value, start)) {
         count++;
         if (outline === undefined) rdb.recycle();
         else outline.add(element as Parameters<StreamOutline["add"]>[0]);
@@ -234,10 +244,34 @@ export class RdbCopy {
       if (count === 0) report.warn(`the ${type} ${shownKey(key)} is empty, and is left out`);
       return count > 0;
     } catch (error) {
-      if (!(error instanceof BeyondLimit))
+      if (!(error instanceof BeyondLimit || error instanceof UnheldValue))
         throw error instanceof CommandError ? rdb.explain(BAD_FORMAT) : error;
-      report.obstacles.meet({ kind: "oversized", reason: error.reason, key, database, type });
+      report.obstacles.meet({ kind: kindOf(error), reason: error.reason, key, database, type });
       return false;
+    }
+  }
+
+  #checked(
+    rdb: RdbFile,
+    item: RdbKey,
+    value: Exclude<RdbValue, { type: "string" }>,
+    start: number,
+  ): Iterable<unknown> {
+    if (value.type === "JSON document") return this.#checkDocument(rdb, value.elements, start);
+    if (value.type === "time series") return this.#checkSeries(rdb, item, value.elements, start);
+    return value.elements;
+  }
+
+  /** Yields after each part. Only RESTORE takes the NaN that an overflow has left. */
+  *#checkSeries(rdb: RdbFile, item: RdbKey, parts: Iterable<SeriesPart>, start: number) {
+    const { facts } = this.#plan;
+    requireSeries(facts);
+    let hasNan = false;
+    for (const part of parts) {
+      hasNan ||= part.kind === "samples" && part.values.includes(Number.NaN);
+      if (hasNan && rdb.offset - start > this.#payloadBytesMax) throw NAN_SAMPLE;
+      if (part.kind === "end") checkLinks(item, part.shape, facts, this.#request.obstacles);
+      yield;
     }
   }
 
@@ -303,8 +337,12 @@ export class RdbCopy {
       if (pass.isDue()) await pass.turn(rdb.offset);
     }
     if (expiresAtMs !== 0) sink.write(database, ["PEXPIREAT", temporary.key, `${expiresAtMs}`]);
-    sink.write(database, [keepsExisting ? "RENAMENX" : "RENAME", temporary.key, key]);
-    if (keepsExisting) sink.write(database, ["DEL", temporary.key]);
+    // RENAME would drop the links of a series, which do not hold under the temporary name.
+    const isCopied = item.type === "time series";
+    if (isCopied)
+      sink.write(database, ["COPY", temporary.key, key, ...(keepsExisting ? [] : ["REPLACE"])]);
+    else sink.write(database, [keepsExisting ? "RENAMENX" : "RENAME", temporary.key, key]);
+    if (keepsExisting || isCopied) sink.write(database, ["DEL", temporary.key]);
     await sink.flush();
     temporaryKeys.delete(temporary);
   }

@@ -12,11 +12,12 @@
  * Hot: a command whose keys are of one set allocates nothing.
  */
 import { copyBytes } from "../../base/bytes/bytes.ts";
-import { keySlotOf } from "../../base/slots/slot.ts";
+import { keySlotOf, type SlotHash } from "../../base/slots/slot.ts";
 import type { Glob } from "../../base/text/glob.ts";
 import { BatchRows, CommandBatch } from "../../migration/psync/batch.ts";
 import { kindOfCommand } from "../../migration/psync/command-filter.ts";
 import { EncodedCommand } from "../../migration/psync/encoded-command.ts";
+import { admitSeriesCommand } from "../../migration/psync/series-obstacles.ts";
 import { type Obstacles, shownKey } from "../../rdb/obstacles.ts";
 import { encodeCommand, type Words } from "../../resp/request-encoder.ts";
 import { EXIT_FAILED, ToolError } from "../tool-error.ts";
@@ -26,6 +27,8 @@ export interface DividerTarget {
   readonly commands: TargetCommands;
   readonly setCount: number;
   readonly databaseCount: number;
+  /** Undefined unless the target is sharded. */
+  readonly linkHash: SlotHash | undefined;
   setOf(bytes: Uint8Array, start: number, end: number): number;
 }
 
@@ -65,6 +68,7 @@ export const ITEM_WORDS = new Map([
   ["msetnx", 2],
   ["msetex", 2],
   ["json.mset", 3],
+  ["ts.madd", 3],
 ]);
 
 const stop = (problem: string, hint: string) =>
@@ -167,10 +171,22 @@ export class BatchDivider {
       return true;
     }
     if (this.#isOversized()) return true;
+    if (known.name.startsWith("ts.") && !this.#admitsSeries(set, database)) return true;
     if (set === SEVERAL) this.#split(known, keyCount);
     else this.#pass(set);
     this.commandCount++;
     return true;
+  }
+
+  #admitsSeries(set: number, database: number): boolean {
+    if (this.#rules === undefined) return true;
+    const { obstacles } = this.#rules;
+    const command = this.#command;
+    if (!admitSeriesCommand(command, database, obstacles, this.#target.linkHash)) return false;
+    if (set !== SEVERAL || command.is(0, "ts.madd")) return true;
+    const reason = "a rule of which --match leaves out one key";
+    obstacles.meet({ kind: "modules", reason, key: command.word(1), database });
+    return false;
   }
 
   /** Returns true if the command is to be left out. */

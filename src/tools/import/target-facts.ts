@@ -22,6 +22,8 @@ export interface TargetFacts {
   readonly valueBytesMax: number;
   readonly keyCount: number;
   readonly slotHash: SlotHash;
+  /** The same if the target is sharded; otherwise undefined. */
+  readonly linkHash: SlotHash | undefined;
   /** In lower case; a subcommand as `config|get`. */
   readonly commands: ReadonlySet<string>;
   /** The names of the libraries that the import must not replace. */
@@ -60,6 +62,7 @@ export async function askTarget(request: ImportRequest): Promise<TargetFacts> {
     ),
     keyCount: databaseLines.reduce((sum, [, text]) => sum + Number(/keys=(\d+)/.exec(text)![1]), 0),
     slotHash: infos[0]!.get("slot_hash") as SlotHash,
+    linkHash: sets.linkHash,
     commands: new Set(commands.map(String)),
     keptLibraries: new Set(libraries.map((each) => String(mapOf(each).get("library_name")))),
     isRedis70: infos[0]!.get("redis_version")!.startsWith("7.0."),

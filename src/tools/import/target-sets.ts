@@ -90,6 +90,10 @@ export class TargetSets implements DividerTarget {
     }
   }
 
+  get linkHash(): SlotHash | undefined {
+    return this.isSharded ? this.#hash : undefined;
+  }
+
   setOf(bytes: Uint8Array, start: number, end: number): number {
     if (this.setCount === 1) return 0;
     return this.map.shardOfSlot[keySlotOf(bytes, start, end, this.#hash) * this.#slotWidth]!;

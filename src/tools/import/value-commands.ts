@@ -16,6 +16,7 @@ import type { RdbField, RdbValue } from "../../rdb/rdb-values.ts";
 import { RdbWriter } from "../../rdb/rdb-writer.ts";
 import type { Words } from "../../resp/request-encoder.ts";
 import { documentCommands } from "./document-commands.ts";
+import { seriesCommands } from "./series-commands.ts";
 
 type Word = Words[number];
 type PartOf<Kind> = StreamPart & { readonly kind: Kind };
@@ -203,6 +204,8 @@ export function* valueCommands(key: Word, read: () => RdbValue): Generator<Words
       return yield* documentCommands(key, value.elements);
     case "Bloom filter":
       return yield* filterCommands(key, () => (read() as typeof value).elements);
+    case "time series":
+      return yield* seriesCommands(key, value.elements);
     case "sorted set":
       for (const part of partsOf(value.elements, ({ member }) => member.length))
         yield ["ZADD", key, ...part.flatMap(({ score, member }) => [formatDouble(score), member])];

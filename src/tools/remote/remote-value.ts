@@ -5,6 +5,7 @@ import {
   isDataType,
   isModuleType,
   type ModuleType,
+  SERIES_TYPE,
 } from "../../base/record/data-types.ts";
 import { EXPIRY_MAX } from "../../base/record/record.ts";
 import {
@@ -29,6 +30,8 @@ const LENGTH_COMMANDS: Readonly<Record<Exclude<DataType, ModuleType>, string>> =
   zset: "ZCARD",
   stream: "XLEN",
 };
+const CHANGED =
+  /^((ERR )?WRONGTYPE|NOGROUP|ERR no such key|ERR not found|Existing key has wrong|ERR TSDB: the key )/;
 const SEQUENCE_MAX = 2n ** 64n - 1n;
 
 /** The key has another type now, or has lost the group that was being read. */
@@ -139,6 +142,7 @@ export class RemoteValue {
 
   async #moduleBytes(type: ModuleType): Promise<number> {
     if (type === BLOOM_TYPE) return Number(pairsOf(await this.read("BF.INFO")).get("Size"));
+    if (type === SERIES_TYPE) return Number(pairsOf(await this.read("TS.INFO")).get("memoryUsage"));
     return Number((await this.ask(["JSON.DEBUG", "MEMORY", this.key]))[0]);
   }
 
@@ -270,10 +274,7 @@ export class RemoteValue {
     const at = replies.findIndex((reply) => reply instanceof RefusedCommand);
     if (at < 0) return replies;
     const refusal = replies[at] as RefusedCommand;
-    if (
-      /^(WRONGTYPE|NOGROUP|ERR no such key|ERR not found|Existing key has wrong)/.test(refusal.text)
-    )
-      throw new ValueChanged(refusal.text);
+    if (CHANGED.test(refusal.text)) throw new ValueChanged(refusal.text);
     throw this.#server.nodeOf(this.key).failure(commands[at]!, refusal);
   }
 }

@@ -1,6 +1,14 @@
-/** Compares JSON documents, whose members may have any order, and Bloom filters, bit by bit. */
+/** Compares JSON documents, whose members may have any order; Bloom filters, bit by bit; and time series. */
 import type { ByteBudget } from "../../base/memory/byte-budget.ts";
-import type { RemoteValue } from "../remote/remote-value.ts";
+import {
+  DuplicatePolicy,
+  nameOfAggregation,
+  nameOfPolicy,
+  type SeriesShape,
+} from "../../base/record/series-shape.ts";
+import type { SampleList } from "../../rdb/series-chunks.ts";
+import { describeSeries, samplePages } from "../remote/remote-series.ts";
+import { PAGE_BYTES, type RemoteValue } from "../remote/remote-value.ts";
 import { type Difference, differs, NOTHING, shown } from "./difference.ts";
 
 type Sides = readonly [source: RemoteValue, target: RemoteValue];
@@ -95,4 +103,51 @@ async function compareBits([source, target]: Sides): Comparison {
     [a, b] = [a.slice(length), b.slice(length)];
     offset += length;
   }
+}
+
+/** Labels and rules may have any order. Redis 8 shows the default policy where others show none. */
+function settingsOf(shape: SeriesShape): Readonly<Record<string, string>> {
+  const listed = (texts: string[]) => texts.sort().join(", ") || NOTHING;
+  return {
+    retention: `${shape.retention}`,
+    "policy for duplicates": nameOfPolicy(shape.policy ?? DuplicatePolicy.block),
+    "limits of IGNORE": `${shape.ignoredTime} ${shape.ignoredValue}`,
+    labels: listed(shape.labels.map(([name, value]) => `${shown(name)}=${shown(value)}`)),
+    "source key": shown(shape.source),
+    rules: listed(
+      shape.rules.map(
+        ({ destination, aggregation, duration, alignment }) =>
+          `${shown(destination)} ${nameOfAggregation(aggregation)} ${duration} ${alignment}`,
+      ),
+    ),
+  };
+}
+
+/** Throws UnheldValue for a series that dkv could not hold. */
+export async function compareSeries(sides: Sides, budget: ByteBudget): Comparison {
+  const [a, b] = await Promise.all([describeSeries(sides[0]), describeSeries(sides[1])]);
+  const theirs = settingsOf(b.shape);
+  for (const [name, ours] of Object.entries(settingsOf(a.shape)))
+    if (ours !== theirs[name]) return differs("contents", name, ours, theirs[name]!);
+  return holding(budget, PAGE_BYTES, async () => {
+    const lastTime = Math.max(a.lastTime, b.lastTime);
+    const targetPages = samplePages(sides[1], lastTime);
+    for await (const page of samplePages(sides[0], lastTime)) {
+      const difference = compareSamples(page, (await targetPages.next()).value);
+      if (difference !== undefined) return difference;
+    }
+    return undefined;
+  });
+}
+
+function compareSamples(a: SampleList, b: SampleList): Difference | undefined {
+  for (let at = 0; at < Math.max(a.times.length, b.times.length); at++) {
+    // NaN equals itself here, and the sum turns −0 into 0.
+    if (a.times[at] === b.times[at] && Object.is(a.values[at]! + 0, b.values[at]! + 0)) continue;
+    const time = Math.min(a.times[at] ?? Infinity, b.times[at] ?? Infinity);
+    const text = ({ times, values }: SampleList) =>
+      times[at] === time ? `${values[at]}` : NOTHING;
+    return differs("contents", `sample at ${time}`, text(a), text(b));
+  }
+  return undefined;
 }

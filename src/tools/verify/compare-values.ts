@@ -10,7 +10,9 @@ import {
   isDataType,
   JSON_TYPE,
   type ModuleType,
+  SERIES_TYPE,
 } from "../../base/record/data-types.ts";
+import { UnheldValue } from "../../rdb/obstacles.ts";
 import { itemsOf } from "../remote/byte-reply.ts";
 import {
   type RemoteValue,
@@ -19,7 +21,7 @@ import {
   type ValueHead,
   type ValueSize,
 } from "../remote/remote-value.ts";
-import { compareDocuments, compareFilters } from "./compare-modules.ts";
+import { compareDocuments, compareFilters, compareSeries } from "./compare-modules.ts";
 import { compareStreams } from "./compare-streams.ts";
 import { compareStrings } from "./compare-strings.ts";
 import { type Difference, differs, isSameTime, NOTHING, shown, timeText } from "./difference.ts";
@@ -47,8 +49,10 @@ export async function compareValues(
     if (a.type === "string") return await compareStrings(source!, target!, budget);
     if (a.type === JSON_TYPE) return await compareDocuments([source!, target!], budget);
     if (a.type === BLOOM_TYPE) return await compareFilters([source!, target!], budget);
+    if (a.type === SERIES_TYPE) return await compareSeries([source!, target!], budget);
     return await compareCollections(source!, target!, a.type, budget);
   } catch (error) {
+    if (error instanceof UnheldValue) return compareOpaque(source!, target!, a.type, budget);
     if (!(error instanceof ValueChanged)) throw error;
     return differs("changing", "type while it was read", a.type, b.type);
   }

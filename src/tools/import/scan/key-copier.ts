@@ -8,16 +8,20 @@
  */
 import { assert } from "../../../base/assert.ts";
 import { ByteBudget } from "../../../base/memory/byte-budget.ts";
-import { isDataType } from "../../../base/record/data-types.ts";
+import { isDataType, SERIES_TYPE } from "../../../base/record/data-types.ts";
 import { KEY_BYTES_MAX } from "../../../base/record/record.ts";
+import type { SeriesShape } from "../../../base/record/series-shape.ts";
 import { BAD_FORMAT, BeyondLimit } from "../../../rdb/byte-reader.ts";
-import { type Obstacle, shownKey } from "../../../rdb/obstacles.ts";
-import { readPayload, UnheldValue } from "../../../rdb/rdb-values.ts";
+import { type Obstacle, shownKey, UnheldValue } from "../../../rdb/obstacles.ts";
+import { readPayload } from "../../../rdb/rdb-values.ts";
+import type { Words } from "../../../resp/request-encoder.ts";
 import type { KeyPlace, RemoteKeyspace } from "../../remote/remote-keyspace.ts";
+import { describeSeries } from "../../remote/remote-series.ts";
 import { RemoteValue, ValueChanged } from "../../remote/remote-value.ts";
 import { ToolError } from "../../tool-error.ts";
 import type { ImportRequest } from "../import-request.ts";
 import type { CommandSink } from "../rdb-copy.ts";
+import { checkLinks, requireSeries, seriesCommands } from "../series-commands.ts";
 import type { TargetFacts } from "../target-facts.ts";
 import { temporaryKey } from "../value-commands.ts";
 import { beyond, bytesOfText, largeValueCommands, type PagedType } from "./large-values.ts";
@@ -27,6 +31,8 @@ const DUMPED_BYTES_MAX = 512 * 1024;
 const PAYLOAD_BYTES_MAX = 512 * 1024;
 const READING_BYTES = 16 << 20;
 const ATTEMPTS_MAX = 20;
+const OPEN_BUCKETS =
+  "note: the open buckets of rules were computed again, from the samples within the retention.";
 
 export class KeyCopier {
   /** Keys that were written so far, each time counted. */
@@ -125,7 +131,8 @@ export class KeyCopier {
         this.#publish(place, ["SET", key, text, ...(atMs === "0" ? [] : ["PXAT", atMs])]);
       } else {
         if (text.length > PAYLOAD_BYTES_MAX || !this.#isRestorable(place, text)) return type;
-        this.#publish(place, ["RESTORE", key, atMs, text, "REPLACE", "ABSTTL"]);
+        const links = await this.#linkCommands(value, place, text);
+        this.#publish(place, ["RESTORE", key, atMs, text, "REPLACE", "ABSTTL"], ...links);
       }
       await this.#sink.room();
       return undefined;
@@ -134,11 +141,34 @@ export class KeyCopier {
     }
   }
 
+  /** Returns the commands that give a restored series its links, which Redis's DUMP leaves out. */
+  async #linkCommands(value: RemoteValue, place: KeyPlace, payload: Buffer): Promise<Words[]> {
+    const restored = readPayload(payload);
+    if (restored.type !== "time series") return [];
+    const shape = await this.#checkedShape(value, place);
+    if (!hasLinks(shape)) return [];
+    for (const part of restored.elements)
+      if (part.kind === "end" && hasLinks(part.shape)) return [];
+    this.#noteBuckets(shape);
+    return [...seriesCommands(bytesOfText(place.key), [{ kind: "end", shape, last: undefined }])];
+  }
+
+  async #checkedShape(value: RemoteValue, { key, database }: KeyPlace): Promise<SeriesShape> {
+    const { shape } = await describeSeries(value);
+    checkLinks({ key: bytesOfText(key), database }, shape, this.#facts, this.#request.obstacles);
+    return shape;
+  }
+
+  #noteBuckets({ rules }: SeriesShape): void {
+    if (rules.length > 0) this.#request.counts.notes.add(OPEN_BUCKETS);
+  }
+
   #obstacleOf({ database, key }: KeyPlace, type: string): Obstacle | undefined {
     const { databases } = this.#facts;
     if (database >= databases)
       return { kind: "databases", reason: `dkv's last database is ${databases - 1}` };
     if (key.length > KEY_BYTES_MAX) throw beyond("a key", key.length, KEY_BYTES_MAX);
+    if (type === SERIES_TYPE) requireSeries(this.#facts);
     if (isDataType(type)) return undefined;
     if (type === "array") return { kind: "arrays", reason: "an array" };
     return { kind: "modules", reason: `a value of the module type ${type}` };
@@ -167,6 +197,7 @@ export class KeyCopier {
     const { database } = place;
     const sink = this.#sink;
     const key = bytesOfText(place.key);
+    if (type === SERIES_TYPE) this.#noteBuckets(await this.#checkedShape(value, place));
     const temporary = { database, key: temporaryKey(key, slotHash) };
     temporaryKeys.add(temporary);
     // An import that was killed may have left it.
@@ -184,7 +215,9 @@ export class KeyCopier {
       if (isEmpty) return this.delete(place);
       if (expiry !== undefined)
         sink.write(database, ["PEXPIREAT", temporary.key, `${expiry.earliestMs}`]);
-      this.#publish(place, ["RENAME", temporary.key, key]);
+      // RENAME would drop the links of a series.
+      if (type === SERIES_TYPE) this.#publish(place, ["COPY", temporary.key, key, "REPLACE"]);
+      else this.#publish(place, ["RENAME", temporary.key, key]);
     } finally {
       sink.write(database, ["UNLINK", temporary.key]);
       await sink.flush();
@@ -192,8 +225,8 @@ export class KeyCopier {
     }
   }
 
-  #publish(place: KeyPlace, words: readonly (string | Buffer)[]): void {
-    this.#sink.write(place.database, words);
+  #publish(place: KeyPlace, ...commands: Words[]): void {
+    for (const words of commands) this.#sink.write(place.database, words);
     this.#written?.add(hashOf(place));
     this.databases.add(place.database);
     this.copiedKeys++;
@@ -210,6 +243,10 @@ export class KeyCopier {
 /** The type that a key had at the last attempt. */
 interface SeenKey {
   type?: string;
+}
+
+function hasLinks({ source, rules }: SeriesShape): boolean {
+  return source !== undefined || rules.length > 0;
 }
 
 function hashOf({ database, key }: KeyPlace): bigint {

@@ -7,11 +7,15 @@ import {
   type DataType,
   JSON_TYPE,
   type ModuleType,
+  SERIES_TYPE,
 } from "../../../base/record/data-types.ts";
 import { BeyondLimit } from "../../../rdb/byte-reader.ts";
-import { type RdbValue, UnheldValue } from "../../../rdb/rdb-values.ts";
+import { UnheldValue } from "../../../rdb/obstacles.ts";
+import { startOf } from "../../../rdb/rdb-series.ts";
+import type { RdbValue } from "../../../rdb/rdb-values.ts";
 import type { Words } from "../../../resp/request-encoder.ts";
 import { itemsOf, pairsOf } from "../../remote/byte-reply.ts";
+import { describeSeries, samplePages } from "../../remote/remote-series.ts";
 import {
   type PendingReply,
   type RemoteValue,
@@ -20,6 +24,7 @@ import {
   ValueChanged,
 } from "../../remote/remote-value.ts";
 import { documentCommands } from "../document-commands.ts";
+import { seriesCommands } from "../series-commands.ts";
 import { bitCommands, StreamOutline, valueCommands } from "../value-commands.ts";
 
 const PENDING_PAGE = 1000;
@@ -53,6 +58,7 @@ async function* commandsOf(
 ): AsyncGenerator<Words> {
   if (type === JSON_TYPE) return yield* documentCommands(name, [await documentOf(value)]);
   if (type === BLOOM_TYPE) return yield* filterCommands(value, name);
+  if (type === SERIES_TYPE) return yield* sampleCommands(value, name);
   const { pageLength } = await value.size(type);
   if (type === "stream") yield* streamCommands(value, name, pageLength, bytesMax);
   else yield* pageCommands(pagesOf(value, type, pageLength), name);
@@ -80,6 +86,15 @@ async function* filterCommands(value: RemoteValue, name: Buffer): AsyncGenerator
       yield* bitCommands(name, offset, bits);
       offset += bits.length;
     }
+}
+
+/** Copies the samples up to the newest one at the start. */
+async function* sampleCommands(value: RemoteValue, name: Buffer): AsyncGenerator<Words> {
+  const { shape, lastTime } = await describeSeries(value);
+  yield* seriesCommands(name, [startOf(shape)]);
+  for await (const page of samplePages(value, lastTime))
+    yield* seriesCommands(name, [{ kind: "samples", ...page }]);
+  yield* seriesCommands(name, [{ kind: "end", shape, last: undefined }]);
 }
 
 export function beyond(what: string, bytes: number, bytesMax: number): BeyondLimit {
