@@ -14,7 +14,12 @@ import {
   NO_SIZE,
 } from "../../search/index/catalog.ts";
 import { indexesOf } from "../../search/index/indexes.ts";
-import { askWriters, encodeMessage, isAnsweredHere } from "../shared/set-questions.ts";
+import {
+  askWriters,
+  decodeMessage,
+  encodeMessage,
+  isAnsweredHere,
+} from "../shared/set-questions.ts";
 
 export type QueryKind = "search" | "aggregate";
 
@@ -44,13 +49,13 @@ export interface RowsQuestion {
 
 export type SetChange = { readonly entries: IndexCatalog } | { readonly emptiedIndex: string };
 
-export function askSets<Answer>(
+export async function askSets<Answer>(
   context: CommandContext,
   message: SetQuestion | SetChange,
   count?: number,
 ): Promise<Answer[]> {
   const words = ["ask" in message ? "FT._READ" : "FT._WRITE", encodeMessage(message)];
-  return askWriters(context, words, count);
+  return (await askWriters(context, words, count)).map(decodeMessage<Answer>);
 }
 
 /** As askSets(), for a handler: it runs again when the answers are there. */

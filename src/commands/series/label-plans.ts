@@ -1,9 +1,10 @@
 /** A query by labels: the rows that it needs, and its reply. The reply is encoded row by row, in the query's steps. */
+
 import { nameOfAggregation } from "../../base/record/series-shape.ts";
-import { ReplyWriter } from "../../resp/reply-writer.ts";
+import type { ReplyWriter } from "../../resp/reply-writer.ts";
 import type { Request } from "../../resp/request.ts";
 import { LabelFilter, labelOf } from "../../search/labels/label-filter.ts";
-import { SeriesGroups } from "../../search/labels/series-groups.ts";
+import { type GroupSources, SeriesGroups } from "../../search/labels/series-groups.ts";
 import {
   eachSample,
   type SeriesRow,
@@ -15,12 +16,14 @@ import { argumentsOf } from "../../search/plans/search-arguments.ts";
 import type { QueryMemory } from "../../search/query/query-memory.ts";
 import type { Steps } from "../../store/jobs/job.ts";
 import type { SampleRange } from "../../store/types/series/range-reader.ts";
+import { EncodedRows } from "./encoded-rows.ts";
 import { ReadOptions } from "./read-options.ts";
 import { seriesError, wrongArity } from "./series-arguments.ts";
 import {
   beginEntries,
   beginEntry,
   replyLabels,
+  replyOptional,
   replySample,
   type ShownLabel,
 } from "./series-replies.ts";
@@ -28,55 +31,26 @@ import {
 export const LABEL_QUERIES = ["ts.queryindex", "ts.mget", "ts.mrange", "ts.mrevrange"] as const;
 export type LabelQuery = (typeof LABEL_QUERIES)[number];
 
-const PIECE_BYTES = 64 * 1024;
+const SOURCE_LABEL = "__source__";
 
-/** The entries of a reply. */
-class EncodedRows {
-  readonly #memory: QueryMemory;
-  readonly #pieces: Buffer[] = [];
-  readonly writer = new ReplyWriter();
-  count = 0;
+function beginNames(reply: ReplyWriter, title: string, count: number): void {
+  reply.map(1);
+  reply.bulkLatin1(title);
+  reply.array(count);
+}
 
-  constructor(memory: QueryMemory, protocol: 2 | 3) {
-    this.#memory = memory;
-    this.writer.protocol = protocol;
-  }
-
-  /** Called before more is written. So the last byte is never in a long piece, which is sent before the byte after it. */
-  makeRoom(): void {
-    if (this.writer.length >= PIECE_BYTES) this.#pieces.push(this.#takePiece());
-  }
-
-  #takePiece(): Buffer {
-    const { buffer, length } = this.writer;
-    const piece = Buffer.from(buffer.subarray(0, length));
-    this.#memory.use(length);
-    this.writer.truncate(0);
-    return piece;
-  }
-
-  *addSamples({ pieces }: SeriesRow): Steps {
-    for (const piece of pieces) {
-      this.makeRoom();
-      eachSample(piece, (time, value) => replySample(this.writer, time, value));
-      yield;
-    }
-  }
-
-  end(begin: (reply: ReplyWriter, count: number) => void): WriteReply {
-    const last = this.#takePiece();
-    return (reply) => {
-      begin(reply, this.count);
-      for (const piece of this.#pieces) reply.rawPiece(piece);
-      reply.raw(last);
-    };
-  }
+/** Writes one bulk with commas between the keys. */
+function* writeJoined(rows: EncodedRows, { keys, bytes }: GroupSources): Steps {
+  const { writer } = rows;
+  writer.bulkHeader(bytes + keys.length - 1);
+  yield* rows.writeEach(keys.entries(), ([at, key]) =>
+    writer.rawLatin1(at === 0 ? key : `,${key}`),
+  );
+  writer.crlf();
 }
 
 function replyNames(reply: ReplyWriter, title: string, names: readonly string[]): void {
-  reply.map(1);
-  reply.bulkLatin1(title);
-  reply.array(names.length);
+  beginNames(reply, title, names.length);
   for (const name of names) reply.bulkLatin1(name);
 }
 
@@ -120,16 +94,20 @@ export class LabelPlan implements SeriesSelection {
     const { grouping } = this.#options;
     if (grouping === undefined) yield* eachRow((row) => this.#add(rows, row));
     else {
-      const groups = new SeriesGroups(grouping, memory);
+      const groups = new SeriesGroups(grouping, this.samples as SampleRange, memory);
       yield* eachRow((row) => groups.add(row));
-      yield* groups.each(this.samples as SampleRange, (row, sources) =>
-        this.#add(rows, row, sources),
-      );
+      yield* groups.each((row, sources) => this.#add(rows, row, sources));
     }
-    return rows.end(this.samples === "none" ? (reply, count) => reply.set(count) : beginEntries);
+    const { pieces, last } = rows.end();
+    return (reply) => {
+      if (this.samples === "none") reply.set(rows.count);
+      else beginEntries(reply, rows.count);
+      for (const piece of pieces) reply.rawPiece(piece);
+      reply.raw(last);
+    };
   }
 
-  *#add(rows: EncodedRows, row: SeriesRow, sources?: readonly string[]): Steps {
+  *#add(rows: EncodedRows, row: SeriesRow, sources?: GroupSources): Steps {
     const { samples } = this;
     const { writer } = rows;
     rows.makeRoom();
@@ -140,22 +118,23 @@ export class LabelPlan implements SeriesSelection {
       if (row.count === 0) writer.array(0);
     } else {
       if (sources === undefined) this.#beginRange(writer, row, samples);
-      else this.#beginGroup(writer, row, sources);
+      else yield* this.#beginGroup(rows, row, sources);
       writer.array(row.count);
     }
-    yield* rows.addSamples(row);
+    yield* rows.writeEach(row.pieces, (piece) =>
+      eachSample(piece, (time, value) => replySample(writer, time, value)),
+    );
+  }
+
+  #shown(labels: SeriesRow["labels"]): readonly ShownLabel[] {
+    const { selectedLabels = [], hasAllLabels } = this.#options;
+    return hasAllLabels ? labels : selectedLabels.map((name) => [name, labelOf(labels, name)]);
   }
 
   /** Writes the key and the labels of an entry with so many values. */
   #begin(writer: ReplyWriter, { key, labels }: SeriesRow, count: number): void {
-    const { selectedLabels = [], hasAllLabels } = this.#options;
     beginEntry(writer, key, count);
-    replyLabels(
-      writer,
-      hasAllLabels
-        ? labels
-        : selectedLabels.map((name): ShownLabel => [name, labelOf(labels, name)]),
-    );
+    replyLabels(writer, this.#shown(labels));
   }
 
   #beginRange(writer: ReplyWriter, row: SeriesRow, { buckets }: SampleRange): void {
@@ -168,19 +147,24 @@ export class LabelPlan implements SeriesSelection {
       );
   }
 
-  #beginGroup(writer: ReplyWriter, row: SeriesRow, sources: readonly string[]): void {
+  *#beginGroup(rows: EncodedRows, row: SeriesRow, sources: GroupSources): Steps {
+    const { writer } = rows;
     const reducer = nameOfAggregation(this.#options.grouping!.aggregation);
-    if (writer.protocol === 2) {
-      const labels = [
-        ...row.labels,
-        ["__reducer__", reducer],
-        ["__source__", sources.join()],
-      ] as const;
-      this.#begin(writer, { ...row, labels }, 2);
+    if (writer.protocol === 3) {
+      this.#begin(writer, row, 4);
+      replyNames(writer, "reducers", [reducer]);
+      beginNames(writer, "sources", sources.keys.length);
+      yield* rows.writeEach(sources.keys, (key) => writer.bulkLatin1(key));
       return;
     }
-    this.#begin(writer, row, 4);
-    replyNames(writer, "reducers", [reducer]);
-    replyNames(writer, "sources", sources);
+    const labels = this.#shown([...row.labels, ["__reducer__", reducer], [SOURCE_LABEL, ""]]);
+    beginEntry(writer, row.key, 2);
+    beginEntries(writer, labels.length);
+    for (const [name, value] of labels) {
+      rows.makeRoom();
+      beginEntry(writer, name, 1);
+      if (name === SOURCE_LABEL) yield* writeJoined(rows, sources);
+      else replyOptional(writer, value);
+    }
   }
 }

@@ -1,23 +1,18 @@
 /**
  * TS.QUERYINDEX, TS.MGET, TS.MRANGE and TS.MREVRANGE, on one replica set or on all (shared/set-questions.ts):
  *
- *     TS._READ arguments… command        answers the rows of a set as JSON
+ *     TS._READ arguments… command        answers the rows of a set (encoded-rows.ts)
  *
  * The client's node checks the user's rights, and makes the groups.
  */
+
 import { SERIES_FORMAT } from "../../base/record/formats.ts";
 import { CommandError, Refusal } from "../../base/reply-errors.ts";
 import { hasSlot } from "../../base/slots/slot-ranges.ts";
 import { inSteps } from "../../execution/command-steps.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import { commandOf } from "../../execution/table/command-table.ts";
-import {
-  bytesOfSeriesRow,
-  type SeriesRow,
-  SeriesRows,
-  type TakeRow,
-} from "../../search/labels/series-rows.ts";
-import { sortedInSteps } from "../../search/labels/sort-steps.ts";
+import { SeriesRows, type TakeRow } from "../../search/labels/series-rows.ts";
 import { argumentsOf } from "../../search/plans/search-arguments.ts";
 import type { QueryMemory } from "../../search/query/query-memory.ts";
 import type { Steps } from "../../store/jobs/job.ts";
@@ -28,16 +23,21 @@ import {
   askWithinMemory,
   askWriters,
   coverAllSlotsOnce,
-  encodeMessage,
   hasLostSlots,
   hasWriterBefore,
   isAnsweredHere,
   mayAskAgain,
   RETRIES_MS_MAX,
   requireNode,
-  type SlotAnswer,
   servedSlots,
 } from "../shared/set-questions.ts";
+import {
+  decodeRowsOfSet,
+  encodeRowsOfSet,
+  mergeRowsOfSets,
+  NO_SLOTS,
+  type RowsOfSet,
+} from "./encoded-rows.ts";
 import { LABEL_QUERIES, LabelPlan, type LabelQuery } from "./label-plans.ts";
 
 const SLOTS_MOVE = new Refusal("TRYAGAIN slots are moving");
@@ -50,10 +50,6 @@ const NOT_NESTED = new CommandError(
 const NO_RIGHTS = new CommandError(
   "NOPERM TSDB: current user doesn't have read permission to one or more keys that match the specified filter",
 );
-
-interface RowsOfSet extends SlotAnswer {
-  readonly rows: readonly SeriesRow[];
-}
 
 interface RowSource {
   each(memory: QueryMemory, take: TakeRow): Steps;
@@ -89,7 +85,7 @@ async function askUntilCovered(
 ): Promise<RowsOfSet[]> {
   const endMs = context.server.clock.monotonicMs() + RETRIES_MS_MAX;
   do {
-    const answers = await askWriters<RowsOfSet>(context, words);
+    const answers = (await askWriters(context, words)).map(decodeRowsOfSet);
     if (coverAllSlotsOnce(answers)) return answers;
   } while (await mayAskAgain(context, endMs));
   throw SLOTS_MOVE;
@@ -101,18 +97,15 @@ function rowsOfSets(context: CommandContext, query: LabelQuery): RowSource {
     Buffer.from(word, "latin1"),
   );
   const ask = () =>
-    askWithinMemory(context, () => askUntilCovered(context, words), bytesOfSeriesRow, Infinity);
+    askWithinMemory(
+      context,
+      () => askUntilCovered(context, words),
+      ({ bytes }) => bytes.length,
+      Infinity,
+    );
   const answers = context.store.prepare(ask, "rows");
   return {
-    *each(_, take) {
-      for (const row of yield* sortedInSteps(
-        answers.flatMap(({ rows }) => rows),
-        ({ key }) => key,
-      )) {
-        yield* take(row);
-        yield;
-      }
-    },
+    each: (_, take) => mergeRowsOfSets(answers, take),
     check: () => undefined,
   };
 }
@@ -150,22 +143,16 @@ function* answerNode(context: CommandContext): Steps {
   let mayLackRows = false;
   const found = yield* runQuery(context, {
     timeoutMs: Infinity,
-    *steps(memory): Steps<RowsOfSet> {
-      const rows: SeriesRow[] = [];
-      yield* each(memory, function* (row) {
-        // The row, and its copy as JSON.
-        memory.use(2 * bytesOfSeriesRow(row));
-        rows.push(row);
-        yield;
-      });
-      return mayLackRows ? { slots: [], rows: [] } : { slots, rows };
+    *steps(memory): Steps<Buffer[]> {
+      const pieces = yield* encodeRowsOfSet(slots, (take) => each(memory, take), memory);
+      return mayLackRows ? NO_SLOTS : pieces;
     },
     check() {
       if (store.replica !== undefined) throw SUSPENDED;
       mayLackRows ||= hasLostSlots(context, slots);
     },
   });
-  context.reply.bulkBytes(encodeMessage(found));
+  context.reply.bulkPieces(found);
 }
 
 export const LABEL_QUERY_HANDLERS: Handlers = {

@@ -43,8 +43,10 @@ function* replyRange(context: CommandContext, isReversed: boolean): Steps {
   const options = new ReadOptions(context.request, 4);
   const range = options.rangeAt(2, isReversed);
   const size = sizeOfRange(series, range);
+  const source = options.wantsLatest ? series.root.source : undefined;
   const latest = options.wantsLatest ? rulesAt(context, 1).latest() : undefined;
   const key = keyAt(context, 1);
+  const sources = source === undefined ? [key] : [key, Buffer.from(source, "latin1")];
   const { protocol } = context.reply;
   function* steps(job: Job): Steps<LongReply> {
     const samples = new SampleReply(job, protocol);
@@ -55,7 +57,7 @@ function* replyRange(context: CommandContext, isReversed: boolean): Steps {
     yield* new RangeReader(range, samples).read(open, latest);
     return samples;
   }
-  const long = yield* jobSteps(context, { sources: [key], size, steps });
+  const long = yield* jobSteps(context, { sources, size, steps });
   context.reply.array(long.count);
   long.appendTo(context.reply);
 }

@@ -8,7 +8,8 @@ export type ShownLabel = readonly [name: string, value: string | undefined];
 /** Redis's module has a form of its own for RESP2: 0.1 is `1E-1`. */
 function statusOf(value: number): string {
   const size = Math.abs(value);
-  if (size >= 1 && size < 1e21) return `${value}`;
+  if (size >= 1 && (size < 2 ** 53 || (size < 2 ** 56 && !`${size}`.endsWith("0"))))
+    return `${value}`;
   if (size === 0) return formatShortest(value);
   return value.toExponential().replace(/e\+?/, "E");
 }

@@ -1,5 +1,5 @@
 /**
- * Queries over a sharded cluster: the client's node asks the writers of all replica sets, which answer in JSON.
+ * Queries over a sharded cluster: the client's node asks the writers of all replica sets.
  *
  * Each set names the slots that it has served during the whole query. Unless these are all slots, each exactly once, the client's node
  * asks again. So a move neither hides a key nor shows it twice.
@@ -58,17 +58,16 @@ export async function mayAskAgain(
 }
 
 /** Resolves to the answers of all sets, or of the first `count`. Rejects with the error of any. */
-export async function askWriters<Answer>(
+export async function askWriters(
   context: CommandContext,
   words: readonly (string | Buffer)[],
   count?: number,
-): Promise<Answer[]> {
+): Promise<Buffer[]> {
   const { server, client } = context;
   const endMs = server.clock.monotonicMs() + RETRIES_MS_MAX;
   for (;;)
     try {
-      const answers = await server.cluster!.keys.askSets(client, words, count);
-      return answers.map((answer) => decodeMessage<Answer>(answer));
+      return await server.cluster!.keys.askSets(client, words, count);
     } catch (error) {
       const isPassing = error instanceof Refusal && OF_FORMER_WRITER.includes(error.reply);
       if (!isPassing || !(await mayAskAgain(context, endMs))) throw error;
@@ -93,10 +92,10 @@ export function coverAllSlotsOnce(answers: readonly SlotAnswer[]): boolean {
 }
 
 /** Rows must not wait for memory, since they are in it already. If there is none, the query drops them, waits, and asks again. */
-export async function askWithinMemory<Row, Answer extends { readonly rows: readonly Row[] }>(
+export async function askWithinMemory<Answer>(
   context: CommandContext,
   ask: () => Promise<Answer[]>,
-  bytesOfRow: (row: Row) => number,
+  bytesOf: (answer: Answer) => number,
   timeoutMs: number,
 ): Promise<Answer[]> {
   const {
@@ -107,9 +106,7 @@ export async function askWithinMemory<Row, Answer extends { readonly rows: reado
   const endMs = clock.monotonicMs() + timeoutMs;
   for (let heldBytes = 0; ; ) {
     const answers = await ask();
-    const lackedBytes = answers
-      .flatMap(({ rows }) => rows)
-      .reduce((sum, row) => sum + bytesOfRow(row), -heldBytes);
+    const lackedBytes = answers.reduce((sum, answer) => sum + bytesOf(answer), -heldBytes);
     if (lackedBytes <= SCARCE_BYTES_MAX) return answers;
     if (!account.couldFit(client.work, lackedBytes)) throw OUT_OF_MEMORY;
     if (account.tryForce(client.work, lackedBytes)) return answers;

@@ -158,13 +158,13 @@ function addScores(command: CommandOutcome): void {
 }
 
 /** The keys of the samples are `step` arguments apart. Any other written key is the destination of a rule. */
-function samples(name: string, step = Infinity): EventRule {
+function samples(eventClass: EventClass, name: string, step = Infinity): EventRule {
   return (command) => {
     const keys: string[] = [];
     for (let at = 1; at < command.request.count; at += step) keys.push(command.word(at));
     const changed = new Set(command.written);
     for (const key of changed.difference(new Set(keys))) command.emit("d", "ts.add:dest", key);
-    for (const key of keys) if (changed.has(key)) command.emit("d", name, key);
+    for (const key of keys) if (changed.has(key)) command.emit(eventClass, name, key);
   };
 }
 
@@ -267,10 +267,10 @@ const RULES: readonly (readonly [commands: string, rule: EventRule])[] = [
 
   ["ts.create", always("d", "ts.create")],
   ["ts.alter", always("d", "ts.alter")],
-  ["ts.add", samples("ts.add")],
-  ["ts.madd", samples("ts.add", 3)],
-  ["ts.incrby", samples("ts.incrby")],
-  ["ts.decrby", samples("ts.decrby")],
+  ["ts.add", samples("d", "ts.add")],
+  ["ts.madd", samples("d", "ts.add", 3)],
+  ["ts.incrby", samples("g", "ts.incrby")],
+  ["ts.decrby", samples("g", "ts.decrby")],
   ["ts.del", always("d", "ts.del")],
   ["ts.createrule", ofBothSeries("ts.createrule")],
   ["ts.deleterule", ofBothSeries("ts.deleterule")],

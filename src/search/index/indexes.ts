@@ -11,6 +11,7 @@
 import { assert } from "../../base/assert.ts";
 import { latin1Of } from "../../base/bytes/bytes.ts";
 import { CATALOG_CHANGES_FORMAT, SEARCH_FORMAT } from "../../base/record/formats.ts";
+import { SLOT_COUNT } from "../../base/slots/slot.ts";
 import type { Records } from "../../store/records/records.ts";
 import type { OpenIndexes, Store } from "../../store/store.ts";
 import type { StoreParts } from "../../store/store-parts.ts";
@@ -186,8 +187,8 @@ class Indexes implements IndexHook {
   }
 
   noteDeletion(start: number, end: number): void {
-    this.labels.noteDeletion();
-    if (!this.isWatching) return;
+    this.labels.noteDeletion(start, end);
+    if (!this.isWatching || start >= SLOT_COUNT) return;
     this.#beginNotes();
     this.#notedSlots.push({ start, end });
   }

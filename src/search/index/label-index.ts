@@ -27,6 +27,7 @@ import { hasLabels, SeriesRoot } from "../../store/types/series/series-root.ts";
 import type { IndexDefinition } from "./catalog.ts";
 import { DocumentReader } from "./document-reader.ts";
 import { mayWriteIndexes } from "./index-sweeps.ts";
+import { nameInSlot } from "./index-trees.ts";
 import { selectSystemKey } from "./part-file.ts";
 import { type IndexParts, SearchIndex, SWEEP_SHARE } from "./search-index.ts";
 import { UNREAD } from "./terms.ts";
@@ -96,6 +97,8 @@ export class LabelIndex {
   /** The next document of the walk, and the steps that are due. */
   #walked = 0;
   #dueSteps = 0;
+  /** Covers the slots that were deleted since the last sweep. */
+  #deleted: { start: number; end: number } | undefined = undefined;
   #isSweeping = false;
 
   constructor(store: Store, parts: IndexParts) {
@@ -131,9 +134,10 @@ export class LabelIndex {
     else this.#dueSteps++;
   }
 
-  /** Called after the deletion of whole slots. */
-  noteDeletion(): void {
-    this.#dueSteps = Infinity;
+  /** Called after the deletion of the slots [start, end). */
+  noteDeletion(start: number, end: number): void {
+    const before = this.#deleted ?? { start, end };
+    this.#deleted = { start: Math.min(start, before.start), end: Math.max(end, before.end) };
   }
 
   settle(): void {
@@ -183,6 +187,9 @@ export class LabelIndex {
         });
       }
     } catch (error) {
+      // A damaged series must not stop the sweep for good.
+      this.#stale.clear();
+      this.#walked++;
       store.boundary.refusalOf(error, { work: "labels" });
     } finally {
       this.#isSweeping = false;
@@ -193,6 +200,7 @@ export class LabelIndex {
   #sweepSome(): boolean {
     const index = this.open();
     if (index === undefined) return false;
+    this.#lookAtDeleted(index);
     for (let steps = 0; index.root.count > 0; steps++) {
       if (!this.#step(index)) return false;
       if (steps === UNIT_STEPS || this.#isUnitFull || this.#store.shouldYield()) return true;
@@ -200,6 +208,15 @@ export class LabelIndex {
     index.drop();
     this.#replaceBy(undefined);
     return false;
+  }
+
+  /** A whole round is due if the deleted slots had series. */
+  #lookAtDeleted({ names }: SearchIndex): void {
+    if (this.#deleted === undefined) return;
+    const { start, end } = this.#deleted;
+    if (names.scan(nameInSlot(start), nameInSlot(end), 1).documents.length > 0)
+      this.#dueSteps = Infinity;
+    this.#deleted = undefined;
   }
 
   /** Does one piece of each kind of work. Returns false if there was none. */
@@ -217,16 +234,17 @@ export class LabelIndex {
 
   #advance(numberCount: number, stale: number | undefined, walked: number | undefined): void {
     const dueSteps = Math.min(this.#dueSteps, numberCount);
+    // A wait for the disk takes the removals of the earlier steps back.
+    if (this.#parts.records.hasWrites)
+      this.#parts.records.addUndo(() => {
+        if (stale !== undefined) this.#stale.add(stale);
+        this.#walked = walked ?? this.#walked;
+        this.#dueSteps = dueSteps;
+      });
     this.#stale.delete(stale!);
     if (walked === undefined) return;
     this.#walked = walked + 1;
     this.#dueSteps = dueSteps - 1;
-    // A wait for the disk takes the removals of the earlier steps back.
-    if (this.#parts.records.hasWrites)
-      this.#parts.records.addUndo(() => {
-        this.#walked = walked;
-        this.#dueSteps = dueSteps;
-      });
   }
 
   #settleDocument(index: SearchIndex, document: number): void {

@@ -17,20 +17,19 @@ import { SeriesRules } from "../../store/types/series/rules.ts";
 import type { Sample, Series } from "../../store/types/series/series.ts";
 import { viewOf } from "../../store/types/streams/keys.ts";
 import { indexesOf } from "../index/indexes.ts";
-import { OBJECT_BYTES, type QueryMemory } from "../query/query-memory.ts";
+import type { QueryMemory } from "../query/query-memory.ts";
 import type { Candidate, LabelFilter } from "./label-filter.ts";
 import { sortedInSteps } from "./sort-steps.ts";
 
-const SAMPLE_BYTES = 16;
-const PIECE_BYTES = 512 * SAMPLE_BYTES;
+export const SAMPLE_BYTES = 16;
+export const PIECE_BYTES = 512 * SAMPLE_BYTES;
 
-/** Nodes exchange rows as JSON. */
 export interface SeriesRow {
   readonly key: string;
   readonly labels: readonly SeriesLabel[];
   readonly count: number;
-  /** Each has some times and values as doubles, in base64. */
-  readonly pieces: readonly string[];
+  /** Each has up to PIECE_BYTES of times and values, as big-endian doubles. They are valid until the next row. */
+  readonly pieces: readonly Buffer[];
 }
 
 export interface SeriesSelection {
@@ -51,19 +50,9 @@ export interface SeriesScope {
 
 export type TakeRow = (row: SeriesRow) => Steps;
 
-export function bytesOfSeriesRow({ key, labels, pieces }: SeriesRow): number {
-  return [key, ...labels.flat(), ...pieces].reduce(
-    (sum, text) => sum + OBJECT_BYTES + text.length,
-    0,
-  );
-}
-
-const decoded = Buffer.alloc(PIECE_BYTES);
-const decodedView = viewOf(decoded);
-
-export function eachSample(piece: string, visit: (time: number, value: number) => void): void {
-  for (let at = 0, end = decoded.write(piece, "base64"); at < end; at += SAMPLE_BYTES)
-    visit(decodedView.getFloat64(at), decodedView.getFloat64(at + 8));
+export function eachSample(piece: Buffer, visit: (time: number, value: number) => void): void {
+  for (let at = 0; at < piece.length; at += SAMPLE_BYTES)
+    visit(piece.readDoubleBE(at), piece.readDoubleBE(at + 8));
 }
 
 /** Collects the samples of one row after the other. A row is in the account until the next one begins. */
@@ -73,7 +62,7 @@ export class RowSamples implements SampleOutlet {
   readonly #view = viewOf(this.#bytes);
   #length = 0;
   #count = 0;
-  #pieces: string[] = [];
+  #pieces: Buffer[] = [];
   isFull = false;
 
   constructor(memory: QueryMemory) {
@@ -81,7 +70,7 @@ export class RowSamples implements SampleOutlet {
   }
 
   begin(): void {
-    for (const { length } of this.#pieces) this.#memory.use(-length);
+    this.#memory.use(-PIECE_BYTES * this.#pieces.length);
     this.#pieces = [];
     this.#length = this.#count = 0;
   }
@@ -95,9 +84,8 @@ export class RowSamples implements SampleOutlet {
   }
 
   #endPiece(): void {
-    const piece = this.#bytes.toString("base64", 0, this.#length);
-    this.#memory.use(piece.length);
-    this.#pieces.push(piece);
+    this.#memory.use(PIECE_BYTES);
+    this.#pieces.push(Buffer.from(this.#bytes));
     this.#length = 0;
     this.isFull = true;
   }
@@ -108,8 +96,9 @@ export class RowSamples implements SampleOutlet {
   }
 
   end(key: string, labels: readonly SeriesLabel[]): SeriesRow {
-    if (this.#length > 0) this.#endPiece();
-    return { key, labels, count: this.#count, pieces: this.#pieces };
+    const count = this.#count;
+    const pieces = count === 0 ? [] : [...this.#pieces, this.#bytes.subarray(0, this.#length)];
+    return { key, labels, count, pieces };
   }
 }
 
@@ -141,10 +130,12 @@ export class SeriesRows {
     const found = yield* this.#selection.filter.candidates(indexesOf(store).labels, space, memory);
     const sorted = yield* sortedInSteps(found, ({ key }) => key);
     for (const [at, candidate] of sorted.entries()) {
-      if (candidate.key === sorted[at - 1]?.key || !isServed(candidate.slot)) continue;
-      const row = yield* this.#rowOf(candidate);
-      if (row !== undefined) yield* take(row);
+      const isWanted = candidate.key !== sorted[at - 1]?.key && isServed(candidate.slot);
+      const row = isWanted ? yield* this.#rowOf(candidate) : undefined;
+      if (row === undefined) yield;
+      else yield* take(row);
     }
+    this.#samples.begin();
   }
 
   /** A query writes nothing: it leaves expired keys to others. */

@@ -1,10 +1,11 @@
 /** Operations on all keys of a database, within the open unit: count, scan, pick one, delete all. */
 
 import { EXPIRY_UNDECLARED } from "../../base/reply-errors.ts";
-import { DATABASE_COUNT_MAX } from "../../base/slots/database.ts";
+import { DATABASE_COUNT_MAX, endSlotOf, firstSlotOf } from "../../base/slots/database.ts";
 import type { Glob } from "../../base/text/glob.ts";
 import type { Records } from "../records/records.ts";
 import type { StoreParts } from "../store-parts.ts";
+import type { IndexHook } from "../units/index-hook.ts";
 import { SEGMENT_FULL } from "../units/interrupt.ts";
 import type { Databases } from "./databases.ts";
 import type { KeyScan, ScanPage } from "./scan.ts";
@@ -22,7 +23,7 @@ interface KeyspaceHost {
   /** Undefined if this node is the writer. */
   readonly replica: { readonly clockMs: number } | undefined;
   readonly databases: Databases;
-  readonly indexes: { dropAll(): void };
+  readonly indexes: Pick<IndexHook, "dropAll" | "noteDeletion">;
   readonly slots: { decided(): Promise<void>; removeVisible(): void };
   readonly housekeeping: { readonly deletionRefusal: string | undefined };
   findAny(): boolean;
@@ -61,6 +62,7 @@ export class Keyspace {
   #removeSpaces(first: number, last: number): void {
     this.#records.isFreeing = true;
     this.#store.databases.clearSpaces(first, last);
+    this.#store.indexes.noteDeletion(firstSlotOf(first), endSlotOf(last));
     this.#records.isFreeing = false;
   }
 

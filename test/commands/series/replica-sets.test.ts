@@ -1,0 +1,76 @@
+/** Queries by labels in a sharded cluster. */
+import { afterAll, beforeAll, expect, setDefaultTimeout, spyOn, test } from "bun:test";
+import { RoutingFixture } from "../../routing/routing-fixture.ts";
+import { until } from "../../support/dkv-cluster.ts";
+import { slotOfKey } from "../../support/static-cluster.ts";
+import { askLast, manySamples, times } from "./series-node.ts";
+
+setDefaultTimeout(120_000);
+
+const KEYS = ["!", ...times(19, (at) => `"\n\xff${at}`)].sort();
+const FIND = "TS.QUERYINDEX a=1";
+let fixture: RoutingFixture;
+const ask = async (...lines: string[]) => askLast(await fixture.named(0, 1), ...lines);
+
+beforeAll(async () => {
+  fixture = await RoutingFixture.of("sockets");
+  await ask(...KEYS.map((key) => `TS.ADD ${key} 10 2 LABELS a 1 key ${key}`));
+});
+afterAll(() => fixture.cluster.stop());
+
+test("a replica merges the rows of all sets by their keys", async () => {
+  expect(await ask("TS.MGET SELECTED_LABELS key FILTER a=1")).toEqual(
+    KEYS.map((key) => [key, [["key", key]], [10, "2"]]),
+  );
+  expect(await ask("TS.MRANGE - + FILTER a=1 GROUPBY a REDUCE sum")).toEqual([
+    ["a=1", [], [[10, "40"]]],
+  ]);
+  expect(await ask("TS.MRANGE - + FILTER a=2")).toEqual([]);
+});
+
+test("a long answer is not parsed in one step", async () => {
+  await ask("TS.CREATE long LABELS b 1", manySamples("long", 5000));
+  using parsed = spyOn(JSON, "parse");
+  expect(await ask("TS.MRANGE - + FILTER b=1")).toEqual([
+    ["long", [], times(5000, (at) => [at, "1"])],
+  ]);
+  expect(Math.max(...parsed.mock.calls.map(([text]) => text.length))).toBeLessThan(1000);
+});
+
+test("a transaction can neither query other nodes nor pass for a node", async () => {
+  const replies = await ask(
+    `MULTI; GET ${fixture.cluster.keyOf(1)}`,
+    FIND,
+    "TS._READ a=1 ts.queryindex; EXEC",
+  );
+  expect(`${replies}`).toMatch(/outside of MULTI.*only the nodes/);
+});
+
+test("a query waits while no set serves a slot", async () => {
+  const { heldSlots, links } = fixture.cluster;
+  const sent = links.frames.length;
+  heldSlots.add(slotOfKey(KEYS[0]));
+  let isAnswered = false;
+  const waiting = ask(FIND).finally(() => {
+    isAnswered = true;
+  });
+  await until("the query asks again", async () => isAnswered || links.frames.length > sent + 4);
+  heldSlots.clear();
+  expect(await waiting).toEqual(KEYS);
+});
+
+test("a set hides the series of a slot that has left it", async () => {
+  const { cluster } = fixture;
+  const slot = slotOfKey(KEYS[0]);
+  const owner = cluster.ownerOfSlot(slot);
+  cluster.move([slot], 1 - owner);
+  const keys = await ask(FIND);
+  cluster.move([slot], owner);
+  expect(keys).toEqual(KEYS.slice(1));
+});
+
+test("a query is refused beside a writer without time series", async () => {
+  fixture.cluster.oldNodes.add(fixture.cluster.writer(1).id);
+  fixture.cluster.tellAll();
+  expect(await ask(FIND)).toContain("upgrade it first");
+});
