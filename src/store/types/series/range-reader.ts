@@ -104,7 +104,8 @@ export class RangeReader {
     const { from, to, count, isReversed, buckets } = this.#range;
     const isWeighted = buckets?.aggregation === Aggregation.twa;
     const earlier = isWeighted ? series.neighbour(from, -1) : undefined;
-    const later = isWeighted ? series.neighbour(to, 1) : undefined;
+    const latestBeyond = latest !== undefined && latest.time > to ? latest : undefined;
+    const later = isWeighted ? (series.neighbour(to, 1) ?? latestBeyond) : undefined;
     const before = isReversed ? later : earlier;
     this.#beyond = isReversed ? earlier : later;
     this.#from = from;
