@@ -7,6 +7,7 @@ import { Cluster } from "ioredis";
 import { slotOf } from "../../src/base/slots/slot.ts";
 import { slotsOf } from "../../src/base/slots/slot-ranges.ts";
 import { SearchModel } from "../model/search-model.ts";
+import { SeriesModel } from "../model/series-model.ts";
 import { DkvCluster, until } from "../support/dkv-cluster.ts";
 import { whyNoZookeeper } from "../support/zookeeper.ts";
 
@@ -219,21 +220,23 @@ describe.skipIf(MISSING !== "")("slots of a cluster of two sets with three nodes
     expect(found.map((value, at) => value === values[at])).toEqual(values.map(() => true));
   });
 
-  test("searches equal a scan while slots move there and back", async () => {
+  test("searches and time series equal their models while slots move there and back", async () => {
     const model = new SearchModel(await cluster.writerOf("key:0"));
+    const series = new SeriesModel(await cluster.writerOf("key:0"), { isSharded: true });
     await model.begin();
-    // These hash tags are those of the model's keys.
+    for (const tag of [0, 1, 2]) await series.play(tag);
+    // These hash tags are those of the models' keys.
     for (const tag of ["0", "0", "1", "1"]) {
       const slot = slotOf(Buffer.from(tag), 0, 1, cluster.slotHash);
       const before = await owners();
       const to = before.find((id) => id !== before[slot])!;
       await cluster.nodes[0]!.ask("CLUSTER", "MOVE", `${slot}`, "TO", to);
-      await model.write();
-      await model.compare(4);
+      await Promise.all([model.write().then(() => model.compare(4)), series.play(Number(tag))]);
       await untilMoved();
       await until("the node sees the new owner", async () => (await owners())[slot] === to);
     }
     await model.compare();
+    await series.compareAll();
   });
 
   for (const side of ["source", "destination"] as const) {

@@ -11,6 +11,7 @@ import { compareCommands } from "./commands-model.ts";
 import { compareDatabases, DATABASE_FLAGS } from "./databases-model.ts";
 import { compareDocuments } from "./json-run.ts";
 import { compareSearches } from "./search-model.ts";
+import { compareSeries } from "./series-model.ts";
 import { compareStreams, STREAM_FLAGS } from "./streams-model.ts";
 import { HAS_REDIS, MODEL_MS_MAX, modelRuns, type Subject } from "./subject.ts";
 
@@ -39,6 +40,7 @@ describe.skipIf(why !== "")("a replica of a plain cluster answers as redis-serve
   test("streams", () => compareStreams(replica, RUNS), MODEL_MS_MAX);
   test("JSON, by its model", () => compareDocuments(replica, 3 * RUNS), MODEL_MS_MAX);
   test("search, by its model", () => compareSearches(replica, Math.ceil(RUNS / 4)), MODEL_MS_MAX);
+  test("time series, by their model", () => compareSeries(replica, RUNS), MODEL_MS_MAX);
   // CONFIG SET changes only the node that gets it, and OBJECT ENCODING follows the settings of the writer.
   test("collections", () => compareCollections(replica.port, RUNS, ["CONFIG"]), MODEL_MS_MAX);
   test("databases, also after a failover", () => compareDatabases(replica, RUNS), MODEL_MS_MAX);
