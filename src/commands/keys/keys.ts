@@ -167,7 +167,8 @@ const copy = (context: CommandContext): void => {
     return;
   }
   copyKey(context, 2, database);
-  if (isSeries)
+  // An import builds a large series under another name, and publishes it with its links by COPY.
+  if (isSeries && !context.client.isFeed)
     store.inDatabase(database, () => rulesAt(context, 2).change({ source: undefined, rules: [] }));
   reply.integer(1);
 };

@@ -7,7 +7,7 @@
 
 import { SCARCE_BYTES_MAX } from "../../base/memory/memory-account.ts";
 import { formatOfVersion } from "../../base/record/formats.ts";
-import { CommandError, OUT_OF_MEMORY, Refusal } from "../../base/reply-errors.ts";
+import { CommandError, OUT_OF_MEMORY, Refusal, WritersRead } from "../../base/reply-errors.ts";
 import { SLOT_COUNT } from "../../base/slots/slot.ts";
 import { hasNone, hasSlot, rangesWhere, type SlotRange } from "../../base/slots/slot-ranges.ts";
 import { SYSTEM_USER } from "../../execution/access/user.ts";
@@ -36,8 +36,10 @@ export function isAnsweredHere(context: CommandContext, notNested = NOT_NESTED):
   const isOnlySet = cluster === undefined || cluster.topology.value.sets.length === 1;
   // A feed has one replica set. Its definitions reach the others afterwards (routing/version-spread.ts).
   if (store.replica === undefined && (isOnlySet || client.isFeed)) return true;
-  if (cluster === undefined || isNested(context)) throw notNested;
-  return false;
+  if (cluster !== undefined && !isNested(context)) return false;
+  // A replica learns only now that a script needs an index.
+  const canForward = isOnlySet && server.cluster?.router.canForward(client) === true;
+  throw canForward ? new WritersRead(notNested.reply) : notNested;
 }
 
 export function encodeMessage(message: unknown): Buffer {

@@ -4,9 +4,11 @@
  */
 
 import { AssertionError } from "../../base/assert.ts";
+import { SERIES_FORMAT } from "../../base/record/formats.ts";
 import { Refusal } from "../../base/reply-errors.ts";
+import type { Databases } from "../../store/keyspace/databases.ts";
 import type { Keyspace } from "../../store/keyspace/keyspace.ts";
-import { NO_BYTES } from "../../store/types/collections/page.ts";
+import { NO_BYTES, PageContent } from "../../store/types/collections/page.ts";
 import { parsePath } from "../../store/types/json/path.ts";
 import { FILLED } from "../../store/types/streams/index-root.ts";
 import type { IndexHook } from "../../store/units/index-hook.ts";
@@ -28,6 +30,9 @@ const SHOWN_KEY_BYTES = 80;
 
 /** REQUIRES: nothing writes, and no read is interrupted. */
 interface CheckedStore {
+  database: number;
+  readonly databases: Databases;
+  readonly log: { readonly format: number };
   readonly nowMs: number;
   readonly indexes: IndexHook;
   readonly keyspace: Keyspace;
@@ -50,14 +55,44 @@ export async function checkIndexes(store: CheckedStore): Promise<string[]> {
   await store.runUnit(() => {
     indexes = indexesOf(store).all;
   });
+  const reportAs = (title: string) => (error: Error) => {
+    if (![Mismatch, Refusal, AssertionError].some((kind) => error instanceof kind)) throw error;
+    problems.push(`${title}: ${error.message}`);
+  };
   for (const index of indexes)
-    await new IndexCheck(store, index).run().catch((error) => {
-      if (![Mismatch, Refusal, AssertionError].some((kind) => error instanceof kind)) throw error;
-      problems.push(
-        `the search index ${JSON.stringify(index.definition.name)} has to be created again: ${error.message}`,
+    await new IndexCheck(store, index)
+      .run()
+      .catch(
+        reportAs(
+          `the search index ${JSON.stringify(index.definition.name)} has to be created again`,
+        ),
       );
-    });
+  if (store.log.format >= SERIES_FORMAT)
+    await checkLabels(store).catch(reportAs("the index of labels is damaged"));
   return problems;
+}
+
+/** That index may have stale entries, so only one direction is checked. */
+async function checkLabels(store: CheckedStore): Promise<void> {
+  const { labels } = indexesOf(store);
+  const databases = await store.databases.inUse();
+  for (let cursor = 0; databases.length > 0; )
+    await store.runUnit(() => {
+      const database = databases[0]!;
+      store.database = database;
+      const space = store.databases.spaceOf(database);
+      const { keys, next } = store.keyspace.scan(cursor, SCANNED_KEYS);
+      for (const { key } of keys.filter(({ content }) => content === PageContent.SERIES)) {
+        const name = key.toString("latin1");
+        ensure(
+          labels.covers(space, name),
+          `a series of database ${database} is missing until you RENAME it:`,
+          name,
+        );
+      }
+      cursor = next;
+      if (next === 0) databases.shift();
+    });
 }
 
 class IndexCheck {

@@ -29,8 +29,8 @@ import { DocumentReader } from "./document-reader.ts";
 import { mayWriteIndexes } from "./index-sweeps.ts";
 import { nameInSlot } from "./index-trees.ts";
 import { selectSystemKey } from "./part-file.ts";
-import { type IndexParts, SearchIndex, SWEEP_SHARE } from "./search-index.ts";
-import { UNREAD } from "./terms.ts";
+import { type IndexParts, SearchIndex, SWEEP_SHARE, termsOfHead } from "./search-index.ts";
+import { TermKind, termOf, UNREAD } from "./terms.ts";
 
 const INDEX_KEY = Buffer.from("labels");
 const DEFINITION: IndexDefinition = {
@@ -121,6 +121,22 @@ export class LabelIndex {
       this.#cached = exists ? new SearchIndex(DEFINITION, this.#parts, INDEX_KEY) : undefined;
     }
     return this.#cached?.open();
+  }
+
+  /** Returns false if the key is a series that a query for one of its labels would miss. */
+  covers(space: number, key: string): boolean {
+    const { reader } = this.#parts;
+    reader.space = space;
+    if (!(reader.find(key) && reader.open())) return true;
+    const index = this.open();
+    const document = index?.names.get(nameInSlot(reader.slot, key));
+    if (index === undefined || document === undefined || index.isDead(document)) return false;
+    const head = index.headOf(document)!;
+    const terms =
+      head.digest === ""
+        ? termsOfHead(head)
+        : reader.read().map((tag) => termOf(TermKind.TAG, 0, tag));
+    return terms.every((term) => index.postings.get(term, document) > 0);
   }
 
   /** Called after the selected key has got a root with labels. It keeps the selection. */

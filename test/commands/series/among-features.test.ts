@@ -138,6 +138,10 @@ describe("a rule", () => {
     ["RENAME from to; TS.ADD to 10 1; TS.RANGE to 0 0", []],
     ["COPY from new; TS.ADD new 10 1; TS.GET to", []],
     ["COPY from from DB 1; COPY to to DB 1; SELECT 1; TS.ADD from 10 1; TS.GET to", []],
+    [
+      "FEED OPEN f; COPY from new; COPY new from REPLACE; FEED CLOSE f; TS.ADD from 10 1; TS.GET to",
+      [0, "5"],
+    ],
     ["MOVE from 1; MOVE to 1; SELECT 1; TS.ADD from 10 1; TS.GET to", [0, "5"]],
     ["DEL to; TS.CREATE to; TS.ADD from 10 1; TS.GET to", []],
     ["SET to text; TS.ADD from 10 1; GET to", "text"],

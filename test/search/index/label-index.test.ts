@@ -1,6 +1,8 @@
 /** The sweep of the index of labels. */
+
 import { beforeEach, expect, spyOn, test } from "bun:test";
 import { Refusal } from "../../../src/base/reply-errors.ts";
+import { checkIndexes } from "../../../src/search/index/check-indexes.ts";
 import { indexesOf } from "../../../src/search/index/indexes.ts";
 import { SearchIndex } from "../../../src/search/index/search-index.ts";
 import { Postponed } from "../../../src/store/units/interrupt.ts";
@@ -104,6 +106,20 @@ test("the series of a long transaction are found before and after the sweep has 
       expect(indexesOf(storeOf()).labels.open().hasUnread).toBe(hasUnread),
     );
     expect(await ask(`TS.QUERYINDEX a=1 b=${label}`)).toHaveLength(30);
+    expect(await checkIndexes(storeOf())).toEqual([]);
     await sweep();
   }
 });
+
+test.each(["TS.CREATE lost LABELS a 1", "TS.ALTER known LABELS a 2"])(
+  "the check names a series whose %s the index has missed",
+  async (line) => {
+    const [, key] = line.split(" ");
+    await ask("SELECT 9; TS.CREATE known LABELS a 1; TS.CREATE bare");
+    using _ = spyOn(storeOf().indexes, "noteLabels").mockReturnValueOnce();
+    await ask(line);
+    expect(`${await checkIndexes(storeOf())}`).toMatch(new RegExp(`database 9 .*"${key}"`));
+    await ask(`RENAME ${key} other`);
+    expect(await checkIndexes(storeOf())).toEqual([]);
+  },
+);
