@@ -447,6 +447,9 @@ describe.skipIf(!HAS_CHROMIUM)("the key browser", () => {
       await see(`${Number.MAX_SAFE_INTEGER} · 1 sample`);
       await press(page, "Earlier");
       await see("This period has no samples.");
+      await ask("TS.DEL", MARKUP, "0", `${Number.MAX_SAFE_INTEGER - 1}`);
+      await press(page, "Refresh");
+      await page.locator(".u-over").hover();
       await ask("DEL", "heat", MARKUP);
     });
 

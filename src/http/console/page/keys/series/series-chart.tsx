@@ -23,7 +23,7 @@ function optionsOf({ period, times }: SeriesPoints): PlotOptions {
   return {
     height: HEIGHT,
     ms: 1,
-    padding: [10, hasDates ? 36 : 60, 0, 0],
+    padding: [10, hasDates ? 36 : 60, 0, hasDates ? 0 : 20],
     legend: { show: false },
     cursor: { y: false, drag: { x: true, y: false, setScale: false, dist: DRAG_PIXELS_MIN } },
     series: [{}, { stroke, width: 1.5, points: { size: 5, fill: stroke } }],
@@ -32,7 +32,9 @@ function optionsOf({ period, times }: SeriesPoints): PlotOptions {
       {
         ...themedAxis(),
         size: 38,
-        space: hasDates ? 90 : 140,
+        space: 90,
+        // Near 2^53 uPlot's own steps are lost in rounding, and its loop over them would not end.
+        ...(!hasDates && { splits: [from, period.to] }),
         values: (_, all) => all.map((time) => sampleTimeText(time).replace(" ", "\n")),
       },
       {
