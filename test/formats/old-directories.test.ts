@@ -8,6 +8,7 @@
  * XREADGROUP GROUP g c STREAMS jobs >, and XNACK jobs g FAIL IDS 1 1-0, all in database 1.
  * format-5.tar.gz: made by commit bdf1cff8, and killed. It got JSON.SET doc $ {"n":1} and BF.ADD filter x.
  * format-6.tar.gz: made by commit a1d8f5f6 with --engine-segment-bytes 1mb from format-6-commands.ts, and killed.
+ * format-7.tar.gz: made by commit f62962a2 in the same way, from format-7-commands.ts.
  */
 
 import { afterEach, expect, test } from "bun:test";
@@ -19,6 +20,7 @@ import { ManagedDkv, runCommand, runDkv } from "../support/managed-dkv.ts";
 import { FAR_MS, FIELDS, LONG_STRING, MEMBERS } from "./format-2-commands.ts";
 import { LONG_MEMBER, NAMES } from "./format-3-commands.ts";
 import { IN_LOG, IN_TABLES, vectorOf } from "./format-6-commands.ts";
+import { ENTRY_IDS, TEXTS } from "./format-7-commands.ts";
 
 let dkv: ManagedDkv | undefined;
 afterEach(() => dkv?.dispose());
@@ -246,6 +248,38 @@ test("a directory of format 6 opens whole, and has format 7 once it has grown", 
   await server.restart();
   client = new Redis(server.port, { protocol: 2 });
   await expectFormat6Keys(client);
+  client.disconnect();
+  expect(await server.terminate()).toBe(0);
+  expect(await runDkv(["check", server.directory])).toMatchObject({ exitCode: 0 });
+}, 120_000);
+
+async function expectFormat7Keys(client: Redis): Promise<void> {
+  expect(await Promise.all(TEXTS.map((_, n) => client.hget(`note:${n}`, "text")))).toEqual(TEXTS);
+  expect(await client.xrange("stream", "-", "+")).toEqual(ENTRY_IDS.map((id) => [id, ["id", id]]));
+  expect(await client.call("FT._LIST")).toEqual(["notes"]);
+  expect(
+    await client.call("FT.SEARCH", "alias", "haus", "LANGUAGE", "german", "LIMIT", 0, 0),
+  ).toEqual([50]);
+}
+
+test("a directory of format 7 opens whole, and has format 8 only once it has a series", async () => {
+  const server = await startOn("format-7.tar.gz");
+  let client = new Redis(server.port, { protocol: 2 });
+  const ask = (line: string) => client.call(...(line.split(" ") as [string]));
+  await expectFormat7Keys(client);
+  expect(await ask("TS.QUERYINDEX room=hall")).toEqual([]);
+  for (const line of ["TS.CREATE stream", "TS.ADD heat 1 warm", "TS.ALTER heat LABELS room hall"])
+    expect(await ask(line).catch(String)).toContain("TSDB");
+  expect(formatOf(server)).toBe(7);
+
+  await ask("TS.ADD heat 1 20 LABELS room hall");
+  expect(formatOf(server)).toBe(8);
+  client.disconnect();
+  await server.kill();
+  await server.restart();
+  client = new Redis(server.port, { protocol: 2 });
+  await expectFormat7Keys(client);
+  expect(await ask("TS.MGET FILTER room=hall")).toEqual([["heat", [], [1, "20"]]]);
   client.disconnect();
   expect(await server.terminate()).toBe(0);
   expect(await runDkv(["check", server.directory])).toMatchObject({ exitCode: 0 });
