@@ -26,7 +26,16 @@ beforeAll(async () => {
 beforeEach(() => fixture.renew());
 afterAll(() => fixture.cluster.stop());
 
+/** These check their arguments before their place. */
+const ARGUMENTS: Readonly<Record<string, string>> = {
+  "ts.mget": "FILTER a=b",
+  "ts.mrange": "- + FILTER a=b",
+  "ts.mrevrange": "- + FILTER a=b",
+  "ts.queryindex": "a=b",
+};
+
 function requestOf({ name, arity }: CommandSpec): string {
+  if (name in ARGUMENTS) return `${name} ${ARGUMENTS[name]}`;
   const words = name.split("|");
   while (words.length < Math.abs(arity)) words.push("0");
   return words.join(" ");

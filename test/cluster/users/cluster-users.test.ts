@@ -133,6 +133,10 @@ describe("a cluster without users", () => {
     ])
       expect(() => set(rule)).toThrow(`does not know the rule '${rule}'`);
     set("+@json -bf.add");
+    world.forget(2);
+    world.register(2, "0.8.0");
+    expect(() => set("+ts.add|k")).toThrow("does not know the rule '+ts.add|k'");
+    set("+@timeseries -ts.add");
     set("+@all -feed");
     expect(world.document!.users).toEqual([["alice", "on +@all -feed"]]);
   });

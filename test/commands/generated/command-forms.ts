@@ -71,6 +71,15 @@ const VALUES: Readonly<Record<string, string>> = {
   ...{ "function-code": LIBRARY, "library-name": "sample", parameter: "slowlog-max-len" },
   ...{ path: "$.*", json: '"m1"', error_rate: "0.01", "bloom:error": "0.01", item: "new" },
   ...{ "json:index": "0", "bf.loadchunk:iterator": "3" },
+  ...{
+    "timeseries:timestamp": "99999",
+    from_timestamp: "2",
+    to_timestamp: "100",
+    filter_by_ts: "3",
+  },
+  ...{ "timeseries:encoding": "UNCOMPRESSED", chunk_size: "128", duplicate_policy: "LAST" },
+  ...{ on_duplicate: "SUM", aggregator: "twa", bucket_duration: "10", align: "1" },
+  ...{ buckettimestamp: "+", "timeseries:filter": "m1=m1", reduce: "sum" },
   // No connection can be made there.
   ...{ "migrate:host": "127.0.0.1", "migrate:port": "0" },
   ...{ "replicaof:host": "127.0.0.1", "replicaof:port": "0" },

@@ -16,6 +16,7 @@ import {
   isError,
   SampleValues,
   type Size,
+  seriesSetupOf,
   TAG,
   typesOf,
   type Words,
@@ -51,7 +52,10 @@ const CONNECTING = ["migrate", "replicaof", "slaveof"];
 const SPECS = COMMANDS.filter(
   (spec) => spec.isRunnable && spec.name !== "shutdown" && !CONNECTING.includes(spec.name),
 );
-const isOnKeys = (spec: CommandSpec): boolean => spec.hasKeys && !spec.has(FLAG_PUBSUB);
+const findsKeysByLabels = (spec: CommandSpec): boolean =>
+  spec.aclCategories.includes("timeseries") && !spec.trustsNodes;
+const isOnKeys = (spec: CommandSpec): boolean =>
+  spec.hasKeys ? !spec.has(FLAG_PUBSUB) : findsKeysByLabels(spec);
 
 const shown = (words: Words): string =>
   words.map((word) => (word.length > 50 ? `<${word.length} bytes>` : `"${word}"`)).join(" ");
@@ -89,7 +93,10 @@ export class ExtremeRun {
         const copiesFor = (words: readonly Word[]): Words[] => {
           const has = (key: string) => words.some(({ text }) => text === key);
           if (!spec.mayWrite || !(has(FIRST_KEY) || has(OTHER_KEY))) return [];
-          return copiesOf(type, size, KEY, has(OTHER_KEY) ? OTHER : undefined);
+          return [
+            ...copiesOf(type, size, KEY, has(OTHER_KEY) ? OTHER : undefined),
+            ...seriesSetupOf(spec, KEY, OTHER),
+          ];
         };
         for (let at = 0; at < requests.length; at += PIPELINE_REQUESTS) {
           const some = requests.slice(at, at + PIPELINE_REQUESTS);

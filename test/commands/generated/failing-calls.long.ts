@@ -13,6 +13,7 @@ import {
   copiesOf,
   SampleValues,
   type Size,
+  seriesSetupOf,
   TAG,
   typesOf,
   type Words,
@@ -81,13 +82,16 @@ class FailingRun {
     const pairs = [0, 1].map((pair) => [`${name}:a${pair}`, `${name}:b${pair}`]);
     // Each value is copied and dumped many times, so the other key has one only if the command can reach it.
     const hasOther = !spec.hasKeys || words.some(({ text }) => text === OTHER_KEY);
-    const copies = pairs.map(([key, other]) =>
-      copiesOf(type, size, key!, hasOther ? other : undefined),
-    );
+    const copies = pairs.map(([key, other]) => [
+      ...copiesOf(type, size, key!, hasOther ? other : undefined),
+      ...seriesSetupOf(spec, key!, other!),
+    ]);
     const views = pairs.map((keys) => [...keys.flatMap(viewOf), ...GLOBAL_VIEW]);
     const start = `the requests before ${spec.name} on a ${size} ${type}`;
     await this.#ask(copies.flat(), start);
-    const before = await this.#ask(views[0]!, start);
+    const first = await this.#ask(views[0]!, start);
+    // The payload of a series has the names of keys.
+    const before = [first, type === "timeseries" ? await this.#ask(views[1]!, start) : first];
     for (let attempt = 0, call = 1; ; attempt++) {
       const pair = attempt % 2;
       const [key, other] = pairs[pair]!;
@@ -104,11 +108,14 @@ class FailingRun {
       if (replies[requests.length - 2] !== INTERNAL_ERROR) {
         await this.#ask([["DEL", key!, other!]], `DEL after ${where}`);
         if (spec.mayWrite && attempt > 0)
-          this.kept.push({ keys: pairs[1 - pair]!, view: before.slice(0, -GLOBAL_VIEW.length) });
+          this.kept.push({
+            keys: pairs[1 - pair]!,
+            view: before[1 - pair]!.slice(0, -GLOBAL_VIEW.length),
+          });
         return;
       }
       this.failures++;
-      expect(replies.slice(requests.length), where).toEqual(before);
+      expect(replies.slice(requests.length), where).toEqual(before[pair]!);
       call += call < this.everyCallMax ? 1 : Math.ceil((12 * call) / this.everyCallMax);
     }
   }

@@ -52,6 +52,10 @@ const MAKERS: Readonly<Record<string, (key: string, count: number) => Words[]>> 
     return [["JSON.SET", key, "$", JSON.stringify(document)]];
   },
   bloom: (key, count) => [["BF.INSERT", key, "CAPACITY", `${50 * count}`, "ITEMS", "m1", "m2"]],
+  timeseries: (key, count) => [
+    ["TS.CREATE", key, "LABELS", "m1", "m1"],
+    ["TS.MADD", ...numbers(count).flatMap((at) => [key, `${at}`, `${at / 4}`])],
+  ],
   stream: (key, count) => [
     ...numbers(count).map((at) => ["XADD", key, `${at}-0`, "m1", `${at}`]),
     ["XGROUP", "CREATE", key, "g", "0"],
@@ -129,4 +133,20 @@ export function copiesOf(type: string, size: Size, key: string, otherKey?: strin
   const copy = (target: string) => ["COPY", sampleKey(type, size), target, "REPLACE"];
   if (otherKey === undefined) return [copy(key)];
   return [copy(key), size === "small" ? ["DEL", otherKey] : copy(otherKey)];
+}
+
+/** Returns the requests that follow copiesOf() for a write of a series. Most get a rule with an open bucket, since COPY copies none. */
+export function seriesSetupOf(spec: CommandSpec, key: string, otherKey: string): Words[] {
+  if (!spec.mayWrite || !spec.aclCategories.includes("timeseries")) return [];
+  if (spec.name === "ts.create") return [["DEL", key]];
+  const destination = [
+    ["DEL", otherKey],
+    ["TS.CREATE", otherKey],
+  ];
+  if (spec.name === "ts.createrule") return destination;
+  return [
+    ...destination,
+    ["TS.CREATERULE", key, otherKey, "AGGREGATION", "avg", "10"],
+    ["TS.ADD", key, "9000", "1"],
+  ];
 }
