@@ -188,9 +188,14 @@ class FormWriter {
   }
 }
 
+/** These have the options of TS.ADD, TS.RANGE or TS.MRANGE, and read them by the same code. To try all again takes minutes. */
+const WITH_SHARED_OPTIONS = ["ts.incrby", "ts.decrby", "ts.revrange", "ts.mrevrange"];
+
 /** Returns the forms of a command, each request once. */
 export function formsOf(spec: CommandSpec): Form[] {
-  const options = optionsOf(GRAMMARS.get(spec.name) ?? []);
+  const options = WITH_SHARED_OPTIONS.includes(spec.name)
+    ? []
+    : optionsOf(GRAMMARS.get(spec.name) ?? []);
   const pairs = options.flatMap((one, at) => options.slice(at + 1).map((other) => [one, other]));
   const form = (chosen: readonly string[], isRepeated: boolean): Form => ({
     words: new FormWriter(spec, chosen, isRepeated).words,

@@ -31,15 +31,26 @@ function extremesOf(form: Form, word: Word): readonly string[] {
   return isPair ? [] : TEXTS;
 }
 
+/** Commands of series have so many options that each is varied only once, and those of TS.RANGE also beside AGGREGATION. */
+function isLeftOut(spec: CommandSpec, form: Form, word: Word): boolean {
+  if (!spec.aclCategories.includes("timeseries") || form.options.length === 0) return false;
+  if (form.isRepeated || !isAbout(form, word)) return true;
+  const hasBuckets = spec.hasKeys && form.words.some(({ text }) => text === "AGGREGATION");
+  return form.options.length > 1 && !hasBuckets;
+}
+
 /** Returns each form as it is, with each extreme in the place of each word, and with one number in the place of all. */
 export function extremeRequestsOf(spec: CommandSpec): (readonly Word[])[] {
   return formsOf(spec).flatMap((form) => {
     const { words } = form;
     const single = words.flatMap((word, at) =>
-      extremesOf(form, word).map((text) => words.with(at, { ...word, text })),
+      (isLeftOut(spec, form, word) ? [] : extremesOf(form, word)).map((text) =>
+        words.with(at, { ...word, text }),
+      ),
     );
     // A wait for replicas that do not exist, with a time limit of years, would not end.
-    const isVaried = form.options.length < 2 && words.filter(isNumber).length > 1 && spec.hasKeys;
+    const numbers = words.filter((word) => isNumber(word) && !isLeftOut(spec, form, word));
+    const isVaried = form.options.length < 2 && numbers.length > 1 && spec.hasKeys;
     const together = (isVaried ? NUMBERS : []).map((text) =>
       words.map((word) => (isNumber(word) ? { ...word, text } : word)),
     );
