@@ -263,7 +263,7 @@ describe("a fatal configuration error", () => {
     ],
     [
       "loadmodule a.so",
-      "not supported by dkv: modules cannot be loaded; JSON, Bloom filters and search are built in. Remove the line if no client needs this one",
+      "not supported by dkv: modules cannot be loaded; JSON, Bloom filters, time series and search are built in. Remove the line if no client needs this one",
     ],
     ["replicaof localhost", "give a host and a port, with a space between them"],
     ["write-quorum 33", "argument must be between 1 and 32 inclusive"],

@@ -89,6 +89,16 @@ test("the modules that come with Redis 8 and their directives have no effect, an
   );
 });
 
+test.each([
+  ["ts-chunk-size-bytes 50", "not valid"],
+  ["ts-ignore-max-val-diff -1", "not valid"],
+  ["ts-duplicate-policy last sum", "not valid"],
+  ["ts-compaction-policy max:1m:1h", "use TS.CREATERULE"],
+  ["loadmodule /lib/redistimeseries.so RETENTION_POLICY 5", "ts-retention-policy"],
+])("%s gets a warning, and does not end the start", (line, advice) => {
+  expect(load(writeFile(line)).warnings[0]).toContain(advice);
+});
+
 test("a maxmemory below 128mb counts as 128mb, with a warning", () => {
   const small = load("--maxmemory", "64mb");
   expect(small.memoryBytes).toBe(128 * 2 ** 20);

@@ -10,6 +10,7 @@ import { partsOf } from "../../support/store-parts.ts";
 import { contentsOf } from "./contents.ts";
 import { LoadingServer } from "./loading-server.ts";
 import { fileOf, keyOf, listpack, long, type Piece, rdbOf, time } from "./rdb-bytes.ts";
+import { plainChunk, plainHead, seriesValue } from "./series-bytes.ts";
 
 const MAGIC = "REDIS0014";
 const LONG_KEY = "k".repeat(60_000);
@@ -148,6 +149,10 @@ test.each<[string, () => Piece]>([
   ["a large list", () => list("key", 20_000, 20)],
   ["a list with long elements", () => list("key", 1000, 600)],
   ["a stream", () => stream("key", 5000, 20, 3)],
+  [
+    "a time series",
+    () => keyOf(7, "key", seriesValue(8, plainHead(), plainChunk([...new Array(20_000).keys()]))),
+  ],
 ])("the estimate is somewhat above the tables: %s", async (_name, items) => {
   const bytes = rdbOf(MAGIC, items());
   const { peakBytes } = (await dryRun(bytes)).survey;

@@ -128,14 +128,16 @@ export const documentValue = (version: number, text: Piece): Piece => [
   0,
 ];
 
-/** The data of search indexes, from items with spaces between them. A number with a dot is a double, and `~` a zero byte. */
+/** An item of a module's data. A number with a dot is a double, and `~` a zero byte. */
+export const moduleItem = (word: string): Piece => {
+  if (/^-?\d+$/.test(word)) return [2, long(BigInt.asUintN(64, BigInt(word)))];
+  if (/^\d+\.\d+$/.test(word)) return [4, Buffer.from(Float64Array.of(Number(word)).buffer)];
+  return [5, string(word.replace("~", "\0"))];
+};
+
+/** The data of search indexes, from items with spaces between them. */
 export function indexData(version: number, ...indexes: string[]): Piece {
-  const itemOf = (word: string): Piece => {
-    if (/^-?\d+$/.test(word)) return [2, long(BigInt.asUintN(64, BigInt(word)))];
-    if (/^\d+\.\d+$/.test(word)) return [4, Buffer.from(Float64Array.of(Number(word)).buffer)];
-    return [5, string(word.replace("~", "\0"))];
-  };
-  const items = [1, indexes.length, ...indexes].join(" ").split(/\s+/).map(itemOf);
+  const items = [1, indexes.length, ...indexes].join(" ").split(/\s+/).map(moduleItem);
   return [long(moduleIdOf("ft_index0", version)), items, 0];
 }
 
