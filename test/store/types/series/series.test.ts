@@ -1,10 +1,15 @@
 /** Time series at their edges, which the random model seldom or never reaches. */
 import { afterAll, beforeAll, beforeEach, expect, test } from "bun:test";
-import { SAMPLE_TIME_MAX as MAX } from "../../../../src/base/record/series-shape.ts";
+import { DEFAULT_SHAPE, SAMPLE_TIME_MAX as MAX } from "../../../../src/base/record/series-shape.ts";
+import type { SlotHash } from "../../../../src/base/slots/slot.ts";
+import { Bucket } from "../../../../src/store/types/series/bucket.ts";
+import { SeriesRules } from "../../../../src/store/types/series/rules.ts";
 import { imageOf, StartingNode } from "../../../migration/load/starting-node.ts";
 import { until } from "../../../support/dkv-cluster.ts";
 import { askValue, RawConnection } from "../../../support/raw-connection.ts";
+import { openStore } from "../../../support/store-parts.ts";
 import { checkOf } from "../../door-support.ts";
+import { memoryStoreOptions } from "../../memory-store.ts";
 
 const node = new StartingNode(imageOf({}), ["--appendfsync", "no"]);
 let client: RawConnection;
@@ -65,9 +70,59 @@ test.each([
   expect(await ask("TS.ALTER s RETENTION 1", fill(10), line, "TS.RANGE s - +")).toBe(left);
 });
 
-test("a long removal frees its pages in the background", async () => {
-  expect(await ask(fill(10_000), "TS.DEL s 1 9998")).toBe("9998");
-  await until("the pages are free", async () => (await storedBytes()) < 500);
+test("a series takes samples up to the edge of its retention", async () => {
+  expect(await ask("TS.ALTER s RETENTION 5", "TS.MADD s 9 1 s 4 1 s 3 1")).toMatch(
+    /^9,4,.*older than/,
+  );
+});
+
+test("a rule brings no result back that the destination's retention has taken", async () => {
+  await ask("TS.ALTER d RETENTION 10", "TS.CREATERULE s d AGGREGATION sum 10", fill(101));
+  expect(await ask("TS.DEL s 1 99", "TS.RANGE d - +")).toBe("");
+});
+
+test("LATEST leaves out an open bucket that is not after the newest sample", async () => {
+  await ask("TS.CREATERULE s d AGGREGATION sum 10", "TS.MADD s 10 1 d 10 7");
+  expect(await ask("TS.GET d LATEST")).toBe("10,7");
+});
+
+test("RENAME of one destination to another ends the other's rule", async () => {
+  await ask(
+    "TS.CREATE e",
+    "TS.CREATERULE s d AGGREGATION sum 10",
+    "TS.CREATERULE s e AGGREGATION min 5",
+  );
+  expect(await ask("RENAME d e", fill(11), "TS.RANGE e - +")).toBe("0,10");
+});
+
+test("a link between two slots holds only without a slot hash", async () => {
+  const { store } = await openStore(memoryStoreOptions());
+  let sources: unknown[] = [];
+  await store.runUnit(() => {
+    const rulesOf = (key: string, hash?: SlotHash) => new SeriesRules(store.series, key, hash);
+    rulesOf("s").change({ rules: [{ ...new Bucket(), destination: "d" }] });
+    rulesOf("d").change({ source: "s" });
+    sources = [undefined, store.slotHash].map((hash) => rulesOf("d", hash).linkedShape().source);
+  });
+  await store.close();
+  expect(sources).toEqual(["s", undefined]);
+});
+
+test("a long removal frees its pages without a later command", async () => {
+  const { store } = await openStore(memoryStoreOptions());
+  const { series } = store;
+  await store.runUnit(() => {
+    series.at("s").reshape({ ...DEFAULT_SHAPE, isCompressed: false });
+    for (let time = 0; time < 10_000; time++) series.samples.put(time, 1);
+    series.save();
+    series.at("s").remove(1, 9998);
+    series.save();
+    expect(series.byteLength).toBeGreaterThan(50_000);
+  });
+  for (let turn = 0; turn < 100; turn++) await store.nextTurn();
+  await store.runUnit(() => void series.at("s"));
+  expect(series.byteLength).toBeLessThan(500);
+  await store.close();
 });
 
 test("a late sample computes a bucket of several steps again", async () => {
