@@ -80,6 +80,17 @@ describe("a query by labels", () => {
     expect(await ask(FIND)).toEqual(["from"]);
   });
 
+  test("shows a series once that matches twice", async () => {
+    expect(await ask("TS.CREATE s LABELS a 1 a 2; TS.QUERYINDEX a=(1,2)")).toEqual(["s"]);
+  });
+
+  test("leaves the database of its transaction selected if it finds nothing", async () => {
+    expect(await ask("SELECT 4", PAIR, "MULTI; TS.QUERYINDEX a=2; EXISTS to; EXEC")).toEqual([
+      [],
+      1,
+    ]);
+  });
+
   test("needs the right to read each series", async () => {
     await ask(PAIR, "ACL SETUSER some on nopass +@timeseries ~from %W~to (+get ~*); AUTH some any");
     expect(await ask(FIND)).toEqual(["from"]);

@@ -1,5 +1,8 @@
 /** Queries by labels in a sharded cluster. */
+
 import { afterAll, beforeAll, expect, setDefaultTimeout, spyOn, test } from "bun:test";
+import * as setQuestions from "../../../src/commands/shared/set-questions.ts";
+import { SeriesRows } from "../../../src/search/labels/series-rows.ts";
 import { RoutingFixture } from "../../routing/routing-fixture.ts";
 import { until } from "../../support/dkv-cluster.ts";
 import { slotOfKey } from "../../support/static-cluster.ts";
@@ -67,6 +70,18 @@ test("a set hides the series of a slot that has left it", async () => {
   const keys = await ask(FIND);
   cluster.move([slot], owner);
   expect(keys).toEqual(KEYS.slice(1));
+});
+
+test("a set that loses a slot during a query is asked again", async () => {
+  using lost = spyOn(setQuestions, "hasLostSlots").mockReturnValueOnce(true);
+  // The first run of each set finds no row, and lasts until one set has looked at its slots.
+  const { each } = SeriesRows.prototype;
+  let runs = 0;
+  using _ = spyOn(SeriesRows.prototype, "each").mockImplementation(function* (take) {
+    if (++runs > 2) yield* each.call(this, take);
+    else while (lost.mock.calls.length === 0) yield;
+  });
+  expect(await ask(FIND)).toEqual(KEYS);
 });
 
 test("a query is refused beside a writer without time series", async () => {
