@@ -17,7 +17,7 @@ import type { QueryMemory } from "../../search/query/query-memory.ts";
 import type { Steps } from "../../store/jobs/job.ts";
 import type { SampleRange } from "../../store/types/series/range-reader.ts";
 import { EncodedRows } from "./encoded-rows.ts";
-import { ReadOptions } from "./read-options.ts";
+import { SeriesOptions } from "./read-options.ts";
 import { seriesError, wrongArity } from "./series-arguments.ts";
 import {
   beginEntries,
@@ -55,7 +55,7 @@ function replyNames(reply: ReplyWriter, title: string, names: readonly string[])
 }
 
 export class LabelPlan implements SeriesSelection {
-  readonly #options: ReadOptions;
+  readonly #options: SeriesOptions;
   readonly filter: LabelFilter;
   readonly samples: SeriesSelection["samples"];
 
@@ -63,7 +63,7 @@ export class LabelPlan implements SeriesSelection {
   constructor(query: LabelQuery, request: Request) {
     const isListing = query === "ts.queryindex";
     const isRange = !isListing && query !== "ts.mget";
-    const options = new ReadOptions(request, isListing ? request.count : isRange ? 3 : 1);
+    const options = new SeriesOptions(request, isListing ? request.count : isRange ? 3 : 1);
     const filter = isListing ? argumentsOf(request) : options.filter;
     this.#options = options;
     if (isRange) this.samples = options.rangeAt(1, query === "ts.mrevrange");

@@ -23,7 +23,7 @@ const AFTER_LIST =
   /^(withlabels|selected_labels|aggregation|align|groupby|filter(_by_ts|_by_value)?|count|latest)$/i;
 const NO_REDUCERS: readonly Aggregation[] = [Aggregation.first, Aggregation.last, Aggregation.twa];
 
-export class ReadOptions {
+export class SeriesOptions {
   readonly #request: Request;
   #at: number;
   #count = Infinity;

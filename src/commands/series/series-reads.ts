@@ -10,7 +10,7 @@ import {
 } from "../../store/types/series/range-reader.ts";
 import { jobSteps, keyAt, LongReply } from "../shared/long-replies.ts";
 import { rulesAt } from "../shared/series-links.ts";
-import { ReadOptions } from "./read-options.ts";
+import { SeriesOptions } from "./read-options.ts";
 import { seriesError, seriesForRead, wrongArity } from "./series-arguments.ts";
 import { replySample } from "./series-replies.ts";
 
@@ -40,7 +40,7 @@ function get(context: CommandContext): void {
 
 function* replyRange(context: CommandContext, isReversed: boolean): Steps {
   const series = seriesForRead(context);
-  const options = new ReadOptions(context.request, 4);
+  const options = new SeriesOptions(context.request, 4);
   const range = options.rangeAt(2, isReversed);
   const size = sizeOfRange(series, range);
   const source = options.wantsLatest ? series.root.source : undefined;
