@@ -11,7 +11,7 @@ import {
   STALL_CAUSES,
 } from "../../execution/statistics/loop-delays.ts";
 import type { Scrape } from "./scrape.ts";
-import type { Sample, SeriesRegistrar } from "./series.ts";
+import type { MetricSample, SeriesRegistrar } from "./series.ts";
 
 const REPLICA_LABELS = ["node", "host", "port", "kind", "state"];
 const MEMORY_PARTS = [
@@ -105,7 +105,7 @@ export function registerTlsSeries(
 
 function registerLevels({ gauge }: SeriesRegistrar): void {
   const ofLevels = (part: string) => (scrape: Scrape) => {
-    const samples: Sample[] = [];
+    const samples: MetricSample[] = [];
     for (let level = 0; level < LEVELS_MAX; level++) {
       const value = scrape.number(`level${level}_${part}`);
       if (value !== undefined) samples.push({ labels: { level: `${level}` }, value });
@@ -119,7 +119,7 @@ function registerLevels({ gauge }: SeriesRegistrar): void {
 
 /** One sample for each node to which the writer sends its log. */
 function ofReplicas(read: (lastIndex: number, durable: number, heardMsAgo: number) => number) {
-  return ({ replication }: Scrape): Sample[] => {
+  return ({ replication }: Scrape): MetricSample[] => {
     const { replicas, lastIndex } = replication ?? { replicas: [], lastIndex: 0 };
     return replicas.map(({ nodeId, host, port, isMember, state, durable, heardMsAgo }) => ({
       labels: {
@@ -212,7 +212,7 @@ function registerReplication({ gauge }: SeriesRegistrar): void {
   );
   const ofTransfers = (read: (transfer: TransferStatus) => number) => (scrape: Scrape) => {
     const { sending, receiving } = scrape.replication?.checkpoints ?? {};
-    const samples: Sample[] = [];
+    const samples: MetricSample[] = [];
     for (const [direction, transfer] of Object.entries({ to: sending, from: receiving })) {
       if (transfer === undefined) continue;
       const { nodeId: node, phase } = transfer;

@@ -15,7 +15,7 @@ import {
 } from "./metric-tables.ts";
 import { registerRedisSeries } from "./redis-series.ts";
 import { Scrape } from "./scrape.ts";
-import type { Register, Sample, SeriesRegistrar } from "./series.ts";
+import type { MetricSample, Register, SeriesRegistrar } from "./series.ts";
 
 function helpOf({ field, factor }: FieldMetric): string {
   return factor === 1 ? `${field} of INFO.` : `${field} of INFO, in seconds.`;
@@ -88,7 +88,7 @@ export class Metrics implements SeriesRegistrar {
     });
   };
 
-  #samplesOf(read: (scrape: Scrape) => Sample[]): () => Sample[] {
+  #samplesOf(read: (scrape: Scrape) => MetricSample[]): () => MetricSample[] {
     return () => (this.#scrape === undefined ? [] : read(this.#scrape));
   }
 

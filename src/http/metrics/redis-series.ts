@@ -3,7 +3,7 @@
 import type { ServerContext } from "../../execution/handler.ts";
 import { COMMANDS } from "../../execution/table/command-table.ts";
 import type { Scrape } from "./scrape.ts";
-import type { Sample, SeriesRegistrar } from "./series.ts";
+import type { MetricSample, SeriesRegistrar } from "./series.ts";
 
 const INSTANCE_LABELS = [
   "role",
@@ -62,7 +62,7 @@ function labelsOf(scrape: Scrape, names: readonly string[]): Record<string, stri
 
 /** One sample for each command that clients have sent. */
 function ofCommands(read: (context: ServerContext, id: number) => number) {
-  return ({ context }: Scrape): Sample[] => {
+  return ({ context }: Scrape): MetricSample[] => {
     const { calls, rejected, failed } = context.statistics;
     const seen = COMMANDS.filter(({ id }) => calls[id]! + rejected[id]! + failed[id]! > 0);
     return seen.map(({ id, name }) => ({ labels: { cmd: name }, value: read(context, id) }));
@@ -106,7 +106,7 @@ function registerCommands({ counter, gauge }: SeriesRegistrar): void {
   );
 }
 
-function latencies({ context }: Scrape): Sample[] {
+function latencies({ context }: Scrape): MetricSample[] {
   const { config, statistics } = context;
   const percentiles = config.get("latency-tracking-info-percentiles");
   if (!config.get("latency-tracking")) return [];
@@ -143,7 +143,7 @@ function registerKeyspace({ gauge }: SeriesRegistrar): void {
 
 /** One sample with the master's address, on a replica. */
 function ofMaster(field: string) {
-  return (scrape: Scrape): Sample[] => {
+  return (scrape: Scrape): MetricSample[] => {
     const text = scrape.text(field);
     if (scrape.text("role") !== "slave" || text === "") return [];
     const value = text === "up" ? 1 : text === "down" ? 0 : Number(text);
@@ -153,8 +153,8 @@ function ofMaster(field: string) {
 
 /** One sample for each replica, on a writer. */
 function ofReplicas(part: string) {
-  return (scrape: Scrape): Sample[] => {
-    const samples: Sample[] = [];
+  return (scrape: Scrape): MetricSample[] => {
+    const samples: MetricSample[] = [];
     for (let at = 0; at < REPLICAS_SHOWN_MAX; at++) {
       if (scrape.text(`slave${at}`) === "") break;
       const parts = scrape.parts(`slave${at}`);

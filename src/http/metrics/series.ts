@@ -1,7 +1,7 @@
 /** Types to define a series: its name, its labels, and a function that reads its samples at each scrape. */
 import type { Scrape } from "./scrape.ts";
 
-export interface Sample {
+export interface MetricSample {
   readonly labels?: Readonly<Record<string, string>>;
   readonly value: number;
 }
@@ -10,7 +10,7 @@ export type Register = (
   name: string,
   help: string,
   labelNames: readonly string[],
-  read: (scrape: Scrape) => Sample[],
+  read: (scrape: Scrape) => MetricSample[],
 ) => void;
 
 export interface SeriesRegistrar {
