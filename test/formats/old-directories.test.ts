@@ -20,7 +20,7 @@ import { ManagedDkv, runCommand, runDkv } from "../support/managed-dkv.ts";
 import { FAR_MS, FIELDS, LONG_STRING, MEMBERS } from "./format-2-commands.ts";
 import { LONG_MEMBER, NAMES } from "./format-3-commands.ts";
 import { IN_LOG, IN_TABLES, vectorOf } from "./format-6-commands.ts";
-import { ENTRY_IDS, TEXTS } from "./format-7-commands.ts";
+import { ENTRY_IDS, FORMAT_7_COMMANDS } from "./format-7-commands.ts";
 
 let dkv: ManagedDkv | undefined;
 afterEach(() => dkv?.dispose());
@@ -254,7 +254,12 @@ test("a directory of format 6 opens whole, and has format 7 once it has grown", 
 }, 120_000);
 
 async function expectFormat7Keys(client: Redis): Promise<void> {
-  expect(await Promise.all(TEXTS.map((_, n) => client.hget(`note:${n}`, "text")))).toEqual(TEXTS);
+  for (const [, key, ...fields] of FORMAT_7_COMMANDS.filter(([name]) => name === "HSET"))
+    expect(
+      Object.entries(await client.hgetall(key!))
+        .flat()
+        .sort(),
+    ).toEqual(fields.sort());
   expect(await client.xrange("stream", "-", "+")).toEqual(ENTRY_IDS.map((id) => [id, ["id", id]]));
   expect(await client.call("FT._LIST")).toEqual(["notes"]);
   expect(
