@@ -27,6 +27,9 @@ import { EMPTIED, exactRange, FREE } from "./terms.ts";
 
 const SCANNED_KEYS = 256;
 const SHOWN_KEY_BYTES = 80;
+const MISSING_SERIES_MAX = 20;
+const DAMAGED_LABELS = "the index of labels is damaged";
+const NEW_LABELS = "Run dkv export, and import its file into a new server or cluster";
 
 /** REQUIRES: nothing writes, and no read is interrupted. */
 interface CheckedStore {
@@ -55,9 +58,11 @@ export async function checkIndexes(store: CheckedStore): Promise<string[]> {
   await store.runUnit(() => {
     indexes = indexesOf(store).all;
   });
-  const reportAs = (title: string) => (error: Error) => {
+  const reportAs = (title: string, advice?: string) => (error: Error) => {
     if (![Mismatch, Refusal, AssertionError].some((kind) => error instanceof kind)) throw error;
-    problems.push(`${title}: ${error.message}`);
+    // The advice within a Refusal is for a search index.
+    const cause = error instanceof Refusal ? "it cannot be read" : error.message;
+    problems.push(`${title}: ${advice === undefined ? error.message : `${cause}. ${advice}`}`);
   };
   for (const index of indexes)
     await new IndexCheck(store, index)
@@ -68,12 +73,16 @@ export async function checkIndexes(store: CheckedStore): Promise<string[]> {
         ),
       );
   if (store.log.format >= SERIES_FORMAT)
-    await checkLabels(store).catch(reportAs("the index of labels is damaged"));
+    await checkLabels(store).then(
+      (missing) => problems.push(...missing),
+      reportAs(DAMAGED_LABELS, NEW_LABELS),
+    );
   return problems;
 }
 
-/** That index may have stale entries, so only one direction is checked. */
-async function checkLabels(store: CheckedStore): Promise<void> {
+/** Returns a problem for each of the first missing series. That index may have stale entries, so only one direction is checked. */
+async function checkLabels(store: CheckedStore): Promise<Set<string>> {
+  const missing = new Set<string>();
   const { labels } = indexesOf(store);
   const databases = await store.databases.inUse();
   for (let cursor = 0; databases.length > 0; )
@@ -84,15 +93,17 @@ async function checkLabels(store: CheckedStore): Promise<void> {
       const { keys, next } = store.keyspace.scan(cursor, SCANNED_KEYS);
       for (const { key } of keys.filter(({ content }) => content === PageContent.SERIES)) {
         const name = key.toString("latin1");
-        ensure(
-          labels.covers(space, name),
-          `a series of database ${database} is missing until you RENAME it:`,
-          name,
-        );
+        const entry = labels.entryOf(space, name);
+        ensure(entry !== "damaged", "it has a wrong entry for", name);
+        if (entry === "outdated" && missing.size < MISSING_SERIES_MAX)
+          missing.add(
+            `queries by labels miss a series of database ${database}. Send TS.ALTER ${JSON.stringify(key.toString())} without settings, and check again`,
+          );
       }
       cursor = next;
       if (next === 0) databases.shift();
     });
+  return missing;
 }
 
 class IndexCheck {

@@ -25,6 +25,7 @@ import { PageContent } from "../../store/types/collections/page.ts";
 import { contentOf } from "../../store/types/collections/root.ts";
 import { hasLabels, SeriesRoot } from "../../store/types/series/series-root.ts";
 import type { IndexDefinition } from "./catalog.ts";
+import { digestOf } from "./document-entry.ts";
 import { DocumentReader } from "./document-reader.ts";
 import { mayWriteIndexes } from "./index-sweeps.ts";
 import { nameInSlot } from "./index-trees.ts";
@@ -123,20 +124,27 @@ export class LabelIndex {
     return this.#cached?.open();
   }
 
-  /** Returns false if the key is a series that a query for one of its labels would miss. */
-  covers(space: number, key: string): boolean {
+  /** Tells whether queries find the series at the key. An `outdated` entry is right after the next note(), and a `damaged` one is not. */
+  entryOf(space: number, key: string): "right" | "outdated" | "damaged" {
     const { reader } = this.#parts;
     reader.space = space;
-    if (!(reader.find(key) && reader.open())) return true;
+    if (!(reader.find(key) && reader.open())) return "right";
     const index = this.open();
     const document = index?.names.get(nameInSlot(reader.slot, key));
-    if (index === undefined || document === undefined || index.isDead(document)) return false;
-    const head = index.headOf(document)!;
+    if (index === undefined || document === undefined || index.isDead(document)) return "outdated";
+    const head = index.headOf(document);
+    if (head?.key !== key) return "damaged";
     const terms =
       head.digest === ""
         ? termsOfHead(head)
         : reader.read().map((tag) => termOf(TermKind.TAG, 0, tag));
-    return terms.every((term) => index.postings.get(term, document) > 0);
+    const lacked = terms.filter((term) => index.postings.get(term, document) === 0);
+    if (lacked.length === 0) return "right";
+    const listed = index.termsOf(document);
+    const isSettled = head.digest === digestOf([reader.read()], DEFINITION.fields);
+    return head.digest === "" || isSettled || lacked.some((term) => listed.has(term))
+      ? "damaged"
+      : "outdated";
   }
 
   /** Called after the selected key has got a root with labels. It keeps the selection. */

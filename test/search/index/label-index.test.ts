@@ -118,8 +118,10 @@ test.each(["TS.CREATE lost LABELS a 1", "TS.ALTER known LABELS a 2"])(
     await ask("SELECT 9; TS.CREATE known LABELS a 1; TS.CREATE bare");
     using _ = spyOn(storeOf().indexes, "noteLabels").mockReturnValueOnce();
     await ask(line);
-    expect(`${await checkIndexes(storeOf())}`).toMatch(new RegExp(`database 9 .*"${key}"`));
-    await ask(`RENAME ${key} other`);
+    expect(`${await checkIndexes(storeOf())}`).toMatch(
+      new RegExp(`database 9. Send TS.ALTER "${key}"`),
+    );
+    await ask(`TS.ALTER ${key}`);
     expect(await checkIndexes(storeOf())).toEqual([]);
   },
 );
