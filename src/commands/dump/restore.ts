@@ -20,6 +20,7 @@ import type { Job, Steps } from "../../store/jobs/job.ts";
 import { SYNC_BYTES_MAX } from "../../store/types/strings/values.ts";
 import { reselect, selectCollection } from "../shared/collection-arguments.ts";
 import { keyAt, runJob } from "../shared/long-replies.ts";
+import { slotHashOfLinks, warnOfDistantRule } from "../shared/series-links.ts";
 import { lengthMax, tooLong } from "../shared/string-length.ts";
 import { view } from "./collection-payloads.ts";
 import { admitterOf } from "./collection-restore.ts";
@@ -143,6 +144,8 @@ const restore = (context: CommandContext): void => {
   // It may have expired on its way here.
   if (expiry !== 0 && expiry <= store.expiryMs) store.remove();
   else value.save(expiry);
+  if (payload[0] === RdbType.MODULE && slotHashOfLinks(context) !== undefined)
+    warnOfDistantRule(context, 1);
   reply.ok();
 };
 

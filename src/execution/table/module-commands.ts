@@ -268,7 +268,8 @@ export const SERIES_COMMANDS: readonly AddedCommand[] = [
       option(text("on_duplicate")),
       ...SETTINGS,
     ),
-    "ts.alter": row(-2, GROWS, "Change the settings or labels of a series", ...SETTINGS),
+    // Unlike in Redis, a full server runs it: a shorter retention frees space.
+    "ts.alter": row(-2, SHRINKS, "Change the settings or labels of a series", ...SETTINGS),
     "ts.create": row(-2, `${GROWS} fast`, "Create an empty series", ...SETTINGS),
     "ts.createrule": {
       ...row(-6, `${GROWS} fast`, "Aggregate new samples into another series"),

@@ -248,7 +248,7 @@ describe("with all series in tables", () => {
   });
 });
 
-test("a tight disk refuses samples, and lets ranges be deleted", async () => {
+test("a tight disk refuses samples, and lets ranges be deleted and the retention be shortened", async () => {
   await ask(PAIR, "TS.ADD from 20 1");
   using _ = spyOn(node.fileSystem, "freeBytes").mockReturnValue(1.9 * 2 ** 30);
   await ask("CONFIG SET min-free-disk 2gb");
@@ -257,10 +257,11 @@ test("a tight disk refuses samples, and lets ranges be deleted", async () => {
     await ask("TS.ADD from 30 1"),
     await ask("TS.DEL from 0 9"),
     await ask("TS.GET to"),
+    await ask("TS.ALTER from RETENTION 1"),
   ];
   await ask("CONFIG SET min-free-disk 1mb");
   storeOf().housekeeping.checkDisk();
-  expect(replies).toEqual([expect.stringMatching(/^-(OOM|MISCONF)/), 1, []]);
+  expect(replies).toEqual([expect.stringMatching(/^-(OOM|MISCONF)/), 1, [], "OK"]);
 });
 
 test.each([{}, { RESP: 2 }])(

@@ -3,8 +3,14 @@
 import { afterAll, beforeAll, expect, setDefaultTimeout, spyOn, test } from "bun:test";
 import * as setQuestions from "../../../src/commands/shared/set-questions.ts";
 import { SeriesRows } from "../../../src/search/labels/series-rows.ts";
+import {
+  modulePayload,
+  plainChunk,
+  plainHead,
+  seriesValue,
+} from "../../migration/load/series-bytes.ts";
 import { RoutingFixture } from "../../routing/routing-fixture.ts";
-import { until } from "../../support/dkv-cluster.ts";
+import { askAll, until } from "../../support/dkv-cluster.ts";
 import { slotOfKey } from "../../support/static-cluster.ts";
 import { askLast, manySamples, times } from "./series-node.ts";
 
@@ -82,6 +88,18 @@ test("a set that loses a slot during a query is asked again", async () => {
     else while (lost.mock.calls.length === 0) yield;
   });
   expect(await ask(FIND)).toEqual(KEYS);
+});
+
+test("RESTORE warns once of a rule between two slots", async () => {
+  const { port, server } = fixture.cluster.writer(0);
+  const key = fixture.cluster.keyOf(0);
+  using warned = spyOn(server.context.logger, "warn");
+  const restores = [`{${key}}near`, "far", "farther"].map((destination) => {
+    const value = seriesValue(8, plainHead(`${destination} 10 0 3 0 1.0`), plainChunk([1]));
+    return ["RESTORE", key, "0", modulePayload(value), "REPLACE"];
+  });
+  expect(await askAll(port, restores)).toEqual(["OK", "OK", "OK"]);
+  expect(warned.mock.calls.flatMap(([{ destination }]) => destination ?? [])).toEqual(['"far"']);
 });
 
 test("a query is refused beside a writer without time series", async () => {

@@ -47,6 +47,13 @@ export class SeriesRules {
     return other !== this.#key && (hash === undefined || slotOfKey(other) === slotOfKey(this.#key));
   }
 
+  /** Returns a destination that is in another slot, if links hold only within one. */
+  distantDestination(): string | undefined {
+    return this.open().root.destinations.find(
+      (each) => each !== this.#key && !this.#isInReach(each),
+    );
+  }
+
   /** Returns false if the link does not hold. */
   #openDestination(destination: string): boolean {
     return this.#isInReach(destination) && this.#series.at(destination).root.source === this.#key;
