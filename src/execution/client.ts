@@ -131,6 +131,8 @@ export abstract class Client {
   libraryName = "";
   /** The source that the client has named in FEED OPEN. */
   feedSource = "";
+  /** True after FEED OPEN … LENIENT. It counts only while the client is a feed. */
+  isLenientFeed = false;
   libraryVersion = "";
   /** Whether the client has used CLIENT ID. */
   hasAskedId = false;

@@ -4,6 +4,7 @@
  */
 
 import type { OBSTACLE_KINDS } from "../base/obstacle-kinds.ts";
+import { SERIES_TYPE } from "../base/record/data-types.ts";
 import { CommandError } from "../base/reply-errors.ts";
 
 export type ObstacleKind = (typeof OBSTACLE_KINDS)[number];
@@ -28,6 +29,8 @@ export interface Obstacle {
   readonly database?: number | undefined;
   /** The type of the key, if the whole key is left out. */
   readonly type?: string | undefined;
+  /** True for a command on time series. */
+  readonly isOfSeries?: boolean | undefined;
 }
 
 export interface ObstacleTally {
@@ -114,7 +117,7 @@ export class Obstacles {
 
   /** Throws ObstacleError, or returns if the caller has to leave the thing out and continue. */
   meet(obstacle: Obstacle): void {
-    const { kind } = obstacle;
+    const kind = this.#kindOf(obstacle);
     if (!this.#isListing && !this.#skipped.has(kind)) throw new ObstacleError(obstacle);
     const met = this.#met.get(kind) ?? { count: 0, examples: [] };
     this.#met.set(kind, met);
@@ -123,6 +126,12 @@ export class Obstacles {
     if (met.examples.length === EXAMPLES_MAX) return;
     const example = describe(obstacle);
     if (!met.examples.includes(example)) met.examples.push(example);
+  }
+
+  /** Skipping `modules` covers a time series, whatever keeps it out. */
+  #kindOf({ kind, type, isOfSeries }: Obstacle): ObstacleKind {
+    const isSeries = isOfSeries === true || type === "time series" || type === SERIES_TYPE;
+    return isSeries && !this.skips(kind) && this.skips("modules") ? "modules" : kind;
   }
 
   #countKey(type: string): void {

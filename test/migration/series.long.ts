@@ -9,12 +9,14 @@ import {
   spyOn,
   test,
 } from "bun:test";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
+import { indexesOf } from "../../src/search/index/indexes.ts";
 import { RemoteValue } from "../../src/tools/remote/remote-value.ts";
 import { askAll } from "../support/dkv-cluster.ts";
 import { ManagedDkv, runDkv } from "../support/managed-dkv.ts";
+import { encodeRequest } from "../support/raw-connection.ts";
 import { StaticCluster } from "../support/static-cluster.ts";
 import { expectEqual, runToolHere, verify } from "../support/verify.ts";
 import { keyOf, rdbOf } from "./load/rdb-bytes.ts";
@@ -143,4 +145,63 @@ test("a rule between two slots is an obstacle for a sharded target", async () =>
   } finally {
     await cluster.stop();
   }
+});
+
+test("--skip modules passes the series that a cluster with an older node refuses", async () => {
+  const cluster = await StaticCluster.start({ sets: [2] });
+  const node = cluster.writer(0);
+  const path = join(root, "old.aof");
+  const lines = [
+    "MULTI",
+    "INCR n",
+    "TS.ADD k 1 1",
+    "EXEC",
+    "TS.MADD k 2 2",
+    "INCR n",
+    "SELECT 1",
+    "TS.ADD k 1 1",
+  ];
+  writeFileSync(path, Buffer.concat(lines.map((line) => encodeRequest(line.split(" ")))));
+  cluster.oldVersion = "0.8.0";
+  cluster.oldNodes.add(cluster.nodesOf(0)[1]!.id);
+  cluster.tellAll();
+  try {
+    for (const from of [[EXPORTED], scan(), [path]])
+      expect(await runImport(node, ...from, "--skip", "modules")).toMatch(
+        /^0 .*too old for time series/s,
+      );
+    expect(await ask(node, "GET n; DBSIZE")).toEqual(["2", "1"]);
+  } finally {
+    await cluster.stop();
+  }
+});
+
+test("--skip modules passes the series that the user of a scan may not read", async () => {
+  await ask(source, "ACL SETUSER some on >secret ~* &* +@all -@timeseries");
+  const from = [`redis://some:secret@127.0.0.1:${source.port}`, "--scan"];
+  expect(await runImport(target, ...from)).not.toStartWith("0 ");
+  expect(await runImport(target, ...from, "--skip", "modules")).toMatch(/^0 .*TSDB-TYPE: 4/s);
+});
+
+test("an export and an import replace an index of labels that dkv check calls damaged", async () => {
+  const node = await new StartingNode(imageOf({})).start();
+  const { store } = node.server.context;
+  await ask(node, "TS.ADD k 1 1 LABELS a 1");
+  await store.runUnit(() => {
+    const index = indexesOf(store).labels.open()!;
+    const [term] = index.termsOf(0).keys();
+    index.change(() => index.postings.remove(term!, 0));
+  });
+  expect(await ask(node, "TS.ALTER k; TS.QUERYINDEX a=1")).toEqual(["OK", ""]);
+  await node.stop();
+  const [directory, path] = [join(root, "data"), join(root, "repaired.rdb")];
+  mkdirSync(join(directory, "tables"), { recursive: true });
+  for (const [name, bytes] of node.fileSystem.image()) {
+    mkdirSync(dirname(join(root, name)), { recursive: true });
+    writeFileSync(join(root, name), bytes);
+  }
+  expect((await runDkv(["check", directory])).stdout).toMatch(/labels is damaged.*Run dkv export/);
+  expect(await runDkv(["export", directory, path])).toMatchObject({ exitCode: 0 });
+  expect(await runImport(target, path)).toStartWith("0 ");
+  expect(await ask(target, "TS.QUERYINDEX a=1")).toEqual(["k"]);
 });

@@ -1,13 +1,15 @@
 /**
  * FEED lets a client apply the commands of another server exactly once (store/keyspace/feeds.ts). Redis does not have it.
  *
- *     FEED OPEN <source> [READONLY]      makes the connection a feed, and replies the source's mark
+ *     FEED OPEN <source> [options]       makes the connection a feed, and replies the source's mark
  *     MULTI, commands …, FEED MARK <source> <from> <to>, EXEC
  *     FEED RELEASE <source> <release>    later commands have the meaning that this release of Redis gives them
  *     FEED CLOSE <source>
  *
  * The EXEC of a feed takes effect whole, or not at all. It answers `-FEEDMARK <mark>` if the mark is not <from>, and
  * `-FEEDERROR <index> <error>` if a command fails. So batches can be pipelined: none passes one that has failed.
+ *
+ * The options are READONLY and then LENIENT. With that, the errors of time series stand in the reply of EXEC, and the rest takes effect.
  */
 import { CommandError, Refusal } from "../../base/reply-errors.ts";
 import { isWord, SYNTAX_ERROR } from "../../execution/arguments.ts";
@@ -28,8 +30,10 @@ function textArgument({ request }: CommandContext, index: number): string {
 
 function open(context: CommandContext): void {
   const { client, store, request, reply } = context;
-  const isReadOnly = request.count === 4 && isWord(request, 3, "readonly");
-  if (request.count > 3 && !isReadOnly) throw new CommandError(SYNTAX_ERROR);
+  const isReadOnly = request.count > 3 && isWord(request, 3, "readonly");
+  const isLenient = request.count > 3 && isWord(request, request.count - 1, "lenient");
+  if (request.count > 3 + Number(isReadOnly) + Number(isLenient))
+    throw new CommandError(SYNTAX_ERROR);
   const name = textArgument(context, 2);
   const isFollowing = followedSource(store) !== undefined;
   // Only the command of that name begins this feed, and the master's next copy would replace the keys of any other.
@@ -37,6 +41,7 @@ function open(context: CommandContext): void {
   if (name !== REPLICAOF && isFollowing) throw new CommandError(IS_FOLLOWING);
   reply.bulkString(store.feeds.open(name, isReadOnly || isFollowing));
   client.isFeed = true;
+  client.isLenientFeed = isLenient;
   client.feedSource = name;
 }
 

@@ -34,7 +34,7 @@ const NO_KEY = seriesError("the key does not exist");
 const BAD_VALUE = seriesError("invalid value");
 export const BAD_TIME = seriesError("invalid timestamp");
 const NEGATIVE_TIME = seriesError("invalid timestamp, must be a nonnegative integer");
-const LATE_TIME = seriesError(
+export const LATE_TIME = seriesError(
   `a timestamp is at most ${SAMPLE_TIME_MAX}: use milliseconds or microseconds`,
 );
 const TOO_LONG = seriesError(
@@ -58,10 +58,6 @@ export const existingSeries = (context: CommandContext, index: number): Series =
   if (!series.exists) throw NO_KEY;
   return series;
 };
-
-/** Returns true if a feed names a series that is missing. Its import has left that out, so the command has no effect. */
-export const isLeftOut = (context: CommandContext, index: number): boolean =>
-  context.client.isFeed && !selectSeries(context, index).open().exists;
 
 /** As existingSeries() for argument 1, and counts the lookup. */
 export const seriesForRead = (context: CommandContext): Series => {

@@ -21,7 +21,6 @@ import {
   aggregationAt,
   existingSeries,
   fitting,
-  isLeftOut,
   newShape,
   requireShort,
   selectSeries,
@@ -72,7 +71,7 @@ function alter(context: CommandContext): Steps | undefined {
   const { client, request, reply } = context;
   if (client.isFeed && request.count === 4 && isWord(request, 2, "_shape"))
     return adoptShape(context);
-  if (!isLeftOut(context, 1)) changeSettings(context);
+  changeSettings(context);
   reply.ok();
   return undefined;
 }
@@ -92,10 +91,6 @@ function createRule(context: CommandContext): void {
   const alignment = request.count === 7 ? wholeAt(request, 6) : 0;
   if (!(alignment >= 0 && alignment <= SAMPLE_TIME_MAX)) throw unparsed("alignTimestamp");
   if (!keysFit(context, 1, 3, 1)) return;
-  if (isLeftOut(context, 1) || isLeftOut(context, 2)) {
-    reply.ok();
-    return;
-  }
   const rule = { ...new Bucket({ ...grid, alignment }), destination: request.latin1(2) };
   if (rule.destination === request.latin1(1))
     throw seriesError("the source key and destination key should be different");
@@ -115,7 +110,7 @@ function createRule(context: CommandContext): void {
 
 function deleteRule(context: CommandContext): void {
   if (!keysFit(context, 1, 3, 1)) return;
-  if (!isLeftOut(context, 1)) existingSeries(context, 1);
+  existingSeries(context, 1);
   const { rules } = rulesAt(context, 1).linkedShape();
   const kept = rules.filter(({ destination }) => destination !== context.request.latin1(2));
   if (kept.length < rules.length) {

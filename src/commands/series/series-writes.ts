@@ -18,7 +18,7 @@ import {
   boundsAt,
   defaultPolicy,
   existingSeries,
-  isLeftOut,
+  LATE_TIME,
   newShape,
   numberAt,
   policyOption,
@@ -36,9 +36,9 @@ const TOO_OLD = seriesError("Timestamp is older than retention");
 const BLOCKED = seriesError(
   "Error at upsert, update is not supported when DUPLICATE_POLICY is set to BLOCK mode",
 );
-/** A Refusal, since an error within TS.MADD's reply would not stop a feed. */
-const UNKNOWN_POLICY = new Refusal(
-  "ERR TSDB: a duplicate sample in a series without a policy: set ts-duplicate-policy to the source's default",
+const NAN_WORDS = ["nan", "-nan", "+nan"];
+const UNKNOWN_POLICY = seriesError(
+  "a duplicate sample in a series without a policy: set ts-duplicate-policy to the source's default",
 );
 const BAD_CHANGE = seriesError("invalid increase/decrease value");
 const BEFORE_LAST = new CommandError(
@@ -55,6 +55,22 @@ const valid = (answer: Answer): number => {
   throw answer;
 };
 
+/** Throws a Refusal unless the feed is lenient, since an error within TS.MADD's reply would not stop it. */
+const stopStrictFeed = ({ client }: CommandContext, error: CommandError): CommandError => {
+  if (!client.isLenientFeed) throw new Refusal(error.reply);
+  return error;
+};
+
+/** Returns the answer for a sample of TS.MADD with a bad time or value. A feed's source may hold that sample. */
+const answerOfBad = (context: CommandContext, index: number, error: CommandError): Answer => {
+  const { client, request } = context;
+  if (!client.isFeed) return error;
+  if (error === LATE_TIME || NAN_WORDS.some((word) => isWord(request, index + 2, word)))
+    stopStrictFeed(context, error);
+  // The feeder has counted the sample (migration/psync/series-obstacles.ts), or the source has refused it, too.
+  return 0;
+};
+
 const answerOf = (context: CommandContext, outcome: AddOutcome, time: number): Answer => {
   const { store, client, server } = context;
   const { root } = store.series;
@@ -63,7 +79,7 @@ const answerOf = (context: CommandContext, outcome: AddOutcome, time: number): A
   if (!client.isFeed) return outcome === "blocked" ? BLOCKED : TOO_OLD;
   // Older releases of Redis also pass on the samples that they have refused. But the source may have another default policy.
   const isPolicyKnown = root.policy !== undefined || server.config.isSet("ts-duplicate-policy");
-  if (outcome === "blocked" && !isPolicyKnown) throw UNKNOWN_POLICY;
+  if (outcome === "blocked" && !isPolicyKnown) return stopStrictFeed(context, UNKNOWN_POLICY);
   return time;
 };
 
@@ -151,8 +167,8 @@ const addAt = (
   const { series } = context.store;
   const value = sampleValueAt(context, index + 2);
   const time = sampleTimeAt(context, index + 1);
-  if (typeof value !== "number") answers.push(value);
-  else if (typeof time !== "number") answers.push(time);
+  if (typeof value !== "number") answers.push(answerOfBad(context, index, value));
+  else if (typeof time !== "number") answers.push(answerOfBad(context, index, time));
   else if (!series.exists) answers.push(NO_SERIES);
   else {
     const own = ownTime(context, index + 1, time);
@@ -212,7 +228,6 @@ function* addMany(context: CommandContext): Steps {
 
 const remove = (context: CommandContext): Steps | undefined => {
   const { from, to } = boundsAt(context.request, 2);
-  if (isLeftOut(context, 1)) return void context.reply.integer(0);
   const { keptFrom } = existingSeries(context, 1).samples;
   const { rules } = rulesAt(context, 1).linkedShape();
   if (keptFrom > 0 && rules.some((rule) => new Bucket(rule).startOf(from) < keptFrom))

@@ -15,7 +15,7 @@ function multi({ client, reply }: CommandContext): void {
     reply.error("ERR MULTI calls can not be nested");
     return;
   }
-  client.transaction = new Transaction(client.isFeed);
+  client.transaction = new Transaction(client.isFeed, client.isLenientFeed);
   reply.ok();
 }
 

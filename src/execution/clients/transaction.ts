@@ -10,6 +10,7 @@ import { QueuedRequests } from "./queued-requests.ts";
 const BYTES_FREE = 64 * 1024;
 /** Memory of a queued command besides its request: its places in five arrays. */
 const COMMAND_BYTES = 48;
+const SERIES_ERROR = /^(ERR )?TSDB: /;
 
 /** The first commands of a transaction, while they are on the disk. */
 export interface SpilledCommands {
@@ -31,9 +32,11 @@ export class Transaction {
   #isDirty = false;
   #bytes = 0;
   readonly #isOfFeed: boolean;
+  readonly #isLenient: boolean;
 
-  constructor(isOfFeed = false) {
+  constructor(isOfFeed = false, isLenient = false) {
     this.#isOfFeed = isOfFeed;
+    this.#isLenient = isLenient;
   }
 
   /** Memory of the queued requests. Large arguments are not counted: they took their memory when they arrived. */
@@ -76,7 +79,7 @@ export class Transaction {
 
   /** Called after each command that EXEC has run. The error of a feed's command takes the whole transaction back. */
   note(micros: number, error: string | undefined, database: number): void {
-    if (error !== undefined && this.#isOfFeed)
+    if (error !== undefined && this.#isOfFeed && !(this.#isLenient && SERIES_ERROR.test(error)))
       throw new Refusal(`FEEDERROR ${this.place} ${error}`);
     this.databases[this.micros.length] = database;
     this.micros.push(micros);

@@ -115,7 +115,7 @@ const OF_FEED: readonly OwnSubcommand[] = [
   {
     name: "open",
     arity: -3,
-    words: "OPEN <source> [READONLY]",
+    words: "OPEN <source> [READONLY] [LENIENT]",
     summary: "Make this connection a feed of another server's commands, and return its mark.",
     flags: "admin noscript loading no_multi",
   },

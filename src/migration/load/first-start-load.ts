@@ -118,6 +118,7 @@ class FilesLoad {
     const server = this.#server;
     this.#feed = new Feed({
       source: SOURCE,
+      obstacles: this.#report.obstacles,
       connect: () => Promise.resolve(connectLocally(server, SOURCE)),
       clock: server.context.clock,
       patienceMs: PATIENCE_MS,

@@ -14,6 +14,7 @@
 import { assert } from "../../base/assert.ts";
 import type { File } from "../../base/disk/file-system.ts";
 import { StoreFault } from "../../base/errors.ts";
+import { SERIES_FORMAT } from "../../base/record/formats.ts";
 import { CommandError, OUT_OF_MEMORY, Refusal } from "../../base/reply-errors.ts";
 import { DATABASE_COUNT_MAX } from "../../base/slots/database.ts";
 import {
@@ -33,6 +34,7 @@ import type { ImportReport } from "../../rdb/import-report.ts";
 import { type Obstacle, shownKey, UnheldValue } from "../../rdb/obstacles.ts";
 import { RdbFile, type RdbKey, StringBatch } from "../../rdb/rdb-file.ts";
 import type { RdbIndex } from "../../rdb/search-indexes.ts";
+import { unheldSeries } from "../../rdb/series-rules.ts";
 import { indexesOf } from "../../search/index/indexes.ts";
 import type { Job, Steps } from "../../store/jobs/job.ts";
 import { LONG_ELEMENTS } from "../../store/jobs/jobs.ts";
@@ -276,6 +278,7 @@ class RdbLoad {
     const { database, key, expiresAtMs, type } = item;
     const { survey } = this.#plan;
     try {
+      if (type === "time series") this.#requireSeries();
       if (database >= this.#databaseCount) this.#meetDatabase(database, key, type);
       else if (expiresAtMs !== 0 && expiresAtMs <= this.#expiredMs) this.#report.expiredKeys++;
       else if (survey !== undefined) return await this.#surveyKey(item, survey);
@@ -288,6 +291,12 @@ class RdbLoad {
       this.#rdb.onLongText = undefined;
     }
     if (type !== "string" && !this.#rdb.isValueWithin(SHORT_BYTES_MAX)) await this.#passElements();
+  }
+
+  #requireSeries(): void {
+    const { log } = this.#store;
+    const refusal = log.format < SERIES_FORMAT ? log.refusalOfFormat(SERIES_FORMAT) : undefined;
+    if (refusal instanceof Refusal) throw unheldSeries(`while ${reasonOf(refusal)}`);
   }
 
   /** Passes a large value that is left out, which next() would do within one turn. */

@@ -60,6 +60,7 @@ export class MasterTarget implements FollowTarget {
     this.#feed = new Feed({
       source: REPLICAOF,
       isReadOnly: true,
+      obstacles: this.#obstacles,
       databaseCount: this.#filter?.databaseCount ?? Infinity,
       connect: async () => connectLocally(server, REPLICAOF),
       clock: context.clock,

@@ -145,6 +145,22 @@ export class CommandBatch {
     });
   }
 
+  /** Returns a copy that lacks some commands, and ends at the same offset. REQUIRES: none of them is a SELECT. */
+  without(isLeftOut: (index: number) => boolean): CommandBatch {
+    const { database, endOffset, endDatabase, wantsAck } = this;
+    const bytes = Buffer.allocUnsafe(this.bytes.length);
+    const kept = new BatchRows();
+    for (let index = 0, end = 0; index < this.count; index++) {
+      const offset = this.offsetAfter(index);
+      if (!isLeftOut(index)) {
+        end += this.bytes.copy(bytes, end, this.startOf(index), this.startOf(index + 1));
+        kept.add(end, offset, this.databaseBefore(index + 1), this.isJoined(index));
+      } else if (!this.isJoined(index)) kept.endTransaction(offset);
+    }
+    const rows = kept.take(kept.count);
+    return new CommandBatch({ bytes, rows, database, endOffset, endDatabase, wantsAck });
+  }
+
   /** Returns the commands that end after `offset`. */
   after(offset: number): CommandBatch {
     let from = 0;

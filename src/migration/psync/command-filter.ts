@@ -96,7 +96,7 @@ export class CommandFilter {
       isOfSeries === undefined ? this.#unknown : this.#problemOf(batch, index, database);
     if (problem !== undefined) {
       const key = words.count > 1 && problem.kind !== "commands" ? words.word(1) : undefined;
-      this.#obstacles.meet({ ...problem, key, database });
+      this.#obstacles.meet({ ...problem, key, database, isOfSeries });
       return false;
     }
     if (isOfSeries) {

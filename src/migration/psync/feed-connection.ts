@@ -3,6 +3,7 @@ import { ReplyScanner } from "../../resp/reply-splitter.ts";
 import { encodeWords } from "../../resp/request-encoder.ts";
 import type { CommandBatch } from "./batch.ts";
 import type { ByteConnection } from "./byte-connection.ts";
+import { EncodedCommand } from "./encoded-command.ts";
 
 /** An error reply. `index` is that of the batch's command that got it; beyond the batch if it is none of them. */
 export class FeedRefusal extends Error {
@@ -15,6 +16,13 @@ export class FeedRefusal extends Error {
   }
 }
 
+/** An error that has not taken its batch back. `sample` counts within TS.MADD, and is 0 otherwise. */
+export interface ToleratedError {
+  readonly index: number;
+  readonly sample: number;
+  readonly reply: string;
+}
+
 interface BatchMarks {
   readonly source: string;
   readonly from: string;
@@ -24,6 +32,8 @@ interface BatchMarks {
 const MULTI = encodeWords("MULTI");
 const EXEC = encodeWords("EXEC");
 const MINUS = 0x2d;
+const STAR = 0x2a;
+const LF = 0x0a;
 /** MULTI and SELECT come before a batch's commands, FEED MARK and EXEC after them. */
 const HEAD_COMMANDS = 2;
 const TAIL_COMMANDS = 2;
@@ -36,11 +46,21 @@ function joined(parts: readonly Buffer[]): Buffer {
   return bytes;
 }
 
+/** `reply` is an error, or that of TS.MADD. */
+function errorsIn(reply: string, index: number): ToleratedError[] {
+  if (!reply.includes("-")) return [];
+  const lines = reply.split("\r\n").slice(reply.startsWith("*") ? 1 : 0);
+  return lines.flatMap((line, sample) =>
+    line.startsWith("-") ? [{ index, sample, reply: line.slice(1) }] : [],
+  );
+}
+
 export class FeedConnection {
   readonly #connection: ByteConnection;
   readonly #scanner = new ReplyScanner();
   #chunk: Buffer = Buffer.alloc(0);
   #at = 0;
+  readonly #words = new EncodedCommand();
 
   constructor(connection: ByteConnection) {
     this.#connection = connection;
@@ -70,14 +90,31 @@ export class FeedConnection {
     }
   }
 
-  /** Reads the replies to a batch of `count` commands. Throws FeedRefusal at the first error. */
-  async readOutcome(count: number): Promise<void> {
-    const replyCount = HEAD_COMMANDS + count + TAIL_COMMANDS;
+  /** Reads the replies to a batch. Throws FeedRefusal at the first error. Only with `isLenient` does it look into that of EXEC. */
+  async readOutcome(batch: CommandBatch, isLenient: boolean): Promise<ToleratedError[]> {
+    const replyCount = HEAD_COMMANDS + batch.count + TAIL_COMMANDS;
     for (let reply = 0; reply < replyCount; reply++) {
       if (this.#at === this.#chunk.length) await this.readable();
       if (this.#chunk[this.#at] === MINUS) throw await this.#readRefusal(reply - HEAD_COMMANDS);
+      if (isLenient && reply === replyCount - 1) return await this.#readErrors(batch);
       while (!this.#scan()) await this.readable();
     }
+    return [];
+  }
+
+  /** Reads the array of EXEC, which also has the replies of SELECT and FEED MARK. */
+  async #readErrors(batch: CommandBatch): Promise<ToleratedError[]> {
+    const errors: ToleratedError[][] = [];
+    while (this.#chunk[this.#at++] !== LF) await this.readable();
+    for (let index = -1; index <= batch.count; index++) {
+      if (this.#at === this.#chunk.length) await this.readable();
+      const marker = this.#chunk[this.#at];
+      const hasSamples =
+        marker === STAR && this.#words.read(batch.bytes, batch.startOf(index), 1).is(0, "ts.madd");
+      if (hasSamples || marker === MINUS) errors.push(errorsIn(await this.#readReply(), index));
+      else while (!this.#scan()) await this.readable();
+    }
+    return errors.flat();
   }
 
   close(): void {

@@ -6,17 +6,20 @@
  *
  *   the failure is                           the first batch is
  *   a lost connection, a passing refusal     sent again, after a pause
+ *   a time series that may be skipped        sent again without it (series-skips.ts)
  *   an error, in one of several transactions cut before and after that transaction
  *   a lack of memory                         halved, even within a transaction
  *   an error otherwise                       the end of the feed: FeedStop
  */
 import { assert } from "../../base/assert.ts";
 import type { Clock } from "../../base/clock.ts";
+import type { Obstacles } from "../../rdb/obstacles.ts";
 import { encodeWords } from "../../resp/request-encoder.ts";
 import { CommandBatch } from "./batch.ts";
 import { type ByteConnection, withoutArguments } from "./byte-connection.ts";
 import { FeedConnection, FeedRefusal } from "./feed-connection.ts";
 import { type FeedMark, formatMark, parseMark } from "./mark.ts";
+import { SeriesSkips } from "./series-skips.ts";
 import { Wakeup } from "./wakeup.ts";
 
 export interface FeedOptions {
@@ -31,6 +34,8 @@ export interface FeedOptions {
   readonly auth?: readonly string[];
   /** The caller leaves out the commands of higher databases, so a batch that begins in one selects 0. */
   readonly databaseCount?: number;
+  /** If they skip `modules`, they count the writes of time series that the target refuses. */
+  readonly obstacles?: Obstacles | undefined;
   readonly clock: Clock;
   /** The feed fails after so long a time of passing refusals. Undefined: never. */
   readonly patienceMs?: number | undefined;
@@ -85,7 +90,7 @@ function isPassing(error: unknown): boolean {
 }
 
 interface Unit {
-  readonly batch: CommandBatch;
+  batch: CommandBatch;
   readonly id: string;
   /** The marks before and after it. */
   readonly from: string;
@@ -100,6 +105,7 @@ function markAfter(batch: CommandBatch, id: string): string {
 
 export class Feed {
   readonly #options: FeedOptions;
+  readonly #skips: SeriesSkips | undefined;
   readonly #units: Unit[] = [];
   readonly #opened = Promise.withResolvers<string>();
   readonly #queued = new Wakeup();
@@ -118,7 +124,9 @@ export class Feed {
   problem = "";
 
   constructor(options: FeedOptions) {
+    const { obstacles, warn } = options;
     this.#options = options;
+    this.#skips = obstacles?.skips("modules") ? new SeriesSkips(obstacles, warn) : undefined;
     this.#opened.promise.catch(() => undefined);
   }
 
@@ -291,9 +299,20 @@ export class Feed {
     return connection.ask(...words).finally(() => timer.cancel());
   }
 
+  async #askMark(connection: FeedConnection): Promise<string> {
+    const skips = this.#skips;
+    if (skips === undefined) return await connection.ask(...this.openingWords);
+    skips.isTargetLenient = true;
+    return await connection.ask(...this.openingWords, "LENIENT").catch((error: Error) => {
+      if (isPassing(error)) throw error;
+      skips.isTargetLenient = false;
+      return connection.ask(...this.openingWords);
+    });
+  }
+
   async #greet(connection: FeedConnection): Promise<void> {
     const { source } = this.#options;
-    const mark = await connection.ask(...this.openingWords);
+    const mark = await this.#askMark(connection);
     if (this.#mark !== undefined && mark !== this.#mark) {
       const count = this.#units.findIndex((unit) => unit.to === mark) + 1;
       // The source had been closed, and FEED OPEN has recorded it again.
@@ -322,7 +341,9 @@ export class Feed {
       await connection.readable();
       // Without a batch, the reply is the error with which a server closes a connection.
       if (this.#units.length === 0) throw new Error("the writer has closed the connection");
-      await connection.readOutcome(this.#units[0]!.batch.count);
+      const { batch } = this.#units[0]!;
+      const errors = await connection.readOutcome(batch, this.#skips !== undefined);
+      this.#skips?.countErrors(batch, errors);
       this.#sentCount--;
       this.#commit(1);
     }
@@ -337,6 +358,7 @@ export class Feed {
         continue;
       }
       this.#sentCount++;
+      unit.batch = this.#skips?.sendable(unit.batch) ?? unit.batch;
       const { batch, from, to } = unit;
       const database = batch.database < databaseCount ? batch.database : 0;
       if (!(await connection.send(batch, database, { source, from, to }))) return;
@@ -372,10 +394,20 @@ export class Feed {
     this.#commit(1);
   }
 
+  /** Returns true if the first batch can be sent again, since the cause of the refusal is left out. */
+  #skipSeries(unit: Unit, message: string, index: number): boolean {
+    if (index < 0) return false;
+    const { count } = unit.batch;
+    const named = index < count && !TOO_LARGE.test(message) ? index : undefined;
+    const rest = this.#skips?.afterRefusal(unit.batch, count === 1 ? 0 : named, message);
+    unit.batch = rest ?? unit.batch;
+    return rest !== undefined;
+  }
+
   /** Cuts the first batch, so that all before the refused command is applied. Fails if there is nothing left to cut. */
   #narrow({ message, index }: FeedRefusal): void {
     const unit = this.#units[0];
-    if (unit === undefined) return;
+    if (unit === undefined || this.#skipSeries(unit, message, index)) return;
     const { batch } = unit;
     const offset = parseMark(unit.from)?.offset ?? 0;
     const isTooLarge = TOO_LARGE.test(message);

@@ -177,9 +177,15 @@ async function writeAll(
   source: string,
   bytes: number,
 ): Promise<void> {
-  const { addresses, connection, environment } = request;
+  const { addresses, connection, environment, obstacles } = request;
   const warn = (text: string) => environment.stderr.write(`dkv: ${text}\n`);
-  const target = await ImportTarget.open({ addresses, options: connection, source, warn });
+  const target = await ImportTarget.open({
+    addresses,
+    options: connection,
+    source,
+    obstacles,
+    warn,
+  });
   const copy = async () => {
     await ImportPass.run(request, "copying", bytes, (pass) => files.write(target, pass));
     await target.flush();

@@ -161,17 +161,18 @@ export class BatchDivider {
       if (this.#setOf(commands.places[at]!) !== set) set = SEVERAL;
     if (set === LEFT_OUT) return true;
     const database = this.#batch.databaseBefore(this.#index);
+    const isOfSeries = known.name.startsWith("ts.");
     if (database >= databaseCount) {
       const reason =
         databaseCount === 1 ? "dkv has only database 0" : `dkv has ${databaseCount} databases`;
       const key = command.word(commands.places[0]!);
       if (this.#rules === undefined)
         throw stop(`key ${shownKey(key)} in database ${database}: ${reason}`, "");
-      this.#rules.obstacles.meet({ kind: "databases", reason, key, database });
+      this.#rules.obstacles.meet({ kind: "databases", reason, key, database, isOfSeries });
       return true;
     }
-    if (this.#isOversized()) return true;
-    if (known.name.startsWith("ts.") && !this.#admitsSeries(set, database)) return true;
+    if (this.#isOversized(isOfSeries)) return true;
+    if (isOfSeries && !this.#admitsSeries(set, database)) return true;
     if (set === SEVERAL) this.#split(known, keyCount);
     else this.#pass(set);
     this.commandCount++;
@@ -190,7 +191,7 @@ export class BatchDivider {
   }
 
   /** Returns true if the command is to be left out. */
-  #isOversized(): boolean {
+  #isOversized(isOfSeries: boolean): boolean {
     const { count, starts, ends } = this.#command;
     const rules = this.#rules;
     if (rules === undefined || ends[count - 1]! - starts[0]! <= rules.valueBytesMax) return false;
@@ -198,6 +199,7 @@ export class BatchDivider {
     if (long === undefined) return false;
     rules.obstacles.meet({
       kind: "oversized",
+      isOfSeries,
       reason: `a write of ${long.length} bytes, where ${rules.valueBytesMax} are the most`,
       key: this.#command.word(this.#target.commands.places[0]!),
       database: this.#batch.databaseBefore(this.#index),

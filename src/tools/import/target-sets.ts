@@ -107,7 +107,10 @@ export class TargetSets implements DividerTarget {
   }
 
   /** Returns a feed that follows the set's writer through failovers, and the way to stop watching for them. */
-  feedOf(set: number, options: Pick<FeedOptions, "source" | "isReadOnly" | "patienceMs" | "warn">) {
+  feedOf(
+    set: number,
+    options: Pick<FeedOptions, "source" | "isReadOnly" | "patienceMs" | "obstacles" | "warn">,
+  ) {
     const { clock, tls, user, password } = this.options;
     let attempt = 0;
     let dialed = "";

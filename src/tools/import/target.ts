@@ -12,7 +12,7 @@ import { CommandCutter } from "../../migration/psync/cutter.ts";
 import { type Feed, FeedStop } from "../../migration/psync/feed.ts";
 import { type FeedMark, parseMark } from "../../migration/psync/mark.ts";
 import { BatchWindow } from "../../migration/psync/window.ts";
-import { ObstacleError } from "../../rdb/obstacles.ts";
+import { ObstacleError, type Obstacles } from "../../rdb/obstacles.ts";
 import { encodeCommand, type Words } from "../../resp/request-encoder.ts";
 import type { ClientOptions, ServerAddress } from "../client/resp-client.ts";
 import { EXIT_FAILED, ToolError } from "../tool-error.ts";
@@ -26,6 +26,8 @@ export interface ImportTargetOptions {
   readonly source: string;
   /** Chooses among the commands of apply(). Those of write() are all passed on. */
   readonly rules?: StreamRules;
+  /** As those of FeedOptions, for an import without rules. */
+  readonly obstacles?: Obstacles;
   /** Other clients cannot write until end(). */
   readonly isReadOnly?: boolean;
   /** How long to try while the target is away or refuses writes. */
@@ -73,7 +75,8 @@ export class ImportTarget {
 
   private constructor(sets: TargetSets, options: ImportTargetOptions) {
     const { source, isReadOnly = false, patienceMs = PATIENCE_MS, warn } = options;
-    const own = { source, isReadOnly, patienceMs, warn };
+    const { obstacles } = options.rules ?? options;
+    const own = { source, isReadOnly, patienceMs, obstacles, warn };
     const watched = sets.map.shards.map((_, set) => sets.feedOf(set, own));
     this.sets = sets;
     this.#options = options;

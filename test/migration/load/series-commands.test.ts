@@ -1,8 +1,11 @@
 /** Commands on time series in an AOF, which run as those of a followed server do; and the directives for new series. */
 import { expect, test } from "bun:test";
+import { Refusal } from "../../../src/base/reply-errors.ts";
 import { askAll } from "../../support/dkv-cluster.ts";
 import { encodeRequest } from "../../support/raw-connection.ts";
-import { START_MS } from "./loading-server.ts";
+import { LoadingServer, START_MS } from "./loading-server.ts";
+import { keyOf, rdbOf } from "./rdb-bytes.ts";
+import { modulePayload, plainChunk, plainHead, seriesValue } from "./series-bytes.ts";
 import { imageOf, StartingNode } from "./starting-node.ts";
 
 const wordsOf = (lines: string) => lines.split(/;\s+/).map((line) => line.split(" "));
@@ -47,6 +50,54 @@ test("import-skip modules leaves out these commands, and later ones that rest on
     "1,1,3,3,4,4",
     "2",
   ]);
+});
+
+test("import-skip modules counts each write of a series that dkv refuses, and applies the rest once", async () => {
+  const late = modulePayload(seriesValue(8, plainHead(), plainChunk([2 ** 60])));
+  const commands = [
+    ...wordsOf("TS.ADD k 1 1; MULTI; INCR n; TS.ADD k 1 2; TS.MADD k 1 3 k 2 2 gone 1 1 k 3 nan"),
+    ["RESTORE", "late", "0", late],
+    ...wordsOf(`EXEC; RENAME late other; TS.DEL gone 0 1; TS.CREATE odd CHUNK_SIZE 7; TS.INCRBY n 1; TS.ADD short;
+      INCR n; SELECT 99; TS.ADD k 1 1`),
+  ];
+  const image = imageOf({ "appendonly.aof": Buffer.concat(commands.map(encodeRequest)) });
+  const node = await new StartingNode(image, [
+    "--appendonly",
+    "yes",
+    "--import-skip",
+    "modules",
+  ]).start();
+  const replies = await askAll(node.port, wordsOf("GET n; TS.RANGE k - +")).finally(() =>
+    node.stop(),
+  );
+  expect(replies.map(String)).toEqual(["2", "1,1,2,2"]);
+  expect(node.warnings).toContain('"kind":"modules","count":11,');
+  expect(node.warnings).toContain('key "gone": TS.MADD was refused');
+});
+
+test.each([
+  ["SET s text; TS.ADD k 1 1; INCR s", "--import-skip modules"],
+  ["TS.DEL gone 0 1", "--import-skip arrays"],
+])("%s stops the load in spite of %s", async (lines, flags) => {
+  await expect(afterAof(lines, "PING", flags)).rejects.toThrow("was refused");
+});
+
+test.each(["2 NaN", "9007199254740992 1"])(
+  "a feed without a filter, as that of REPLICAOF, stops at the sample %s of TS.MADD",
+  async (sample) => {
+    const asked = `FEED OPEN f; MULTI; TS.MADD k 1 1 k ${sample}; EXEC; TS.GET k`;
+    const replies = await afterAof("TS.CREATE k", asked);
+    expect(replies.slice(-2)).toEqual([expect.stringContaining("TSDB"), ""]);
+  },
+);
+
+test("a series of a copy is an obstacle while a node is too old for it", async () => {
+  const server = await LoadingServer.start();
+  const rdb = rdbOf("REDIS0012", keyOf(7, "k", seriesValue(8, plainHead(), plainChunk([1]))));
+  server.server.context.store.log.refusalOfFormat = () => new Refusal("ERR a node is old");
+  await expect(server.load(rdb).finally(() => server.stop())).rejects.toMatchObject({
+    kind: "modules",
+  });
 });
 
 test("the directives are the defaults of new series, and the policy also counts for older ones", async () => {

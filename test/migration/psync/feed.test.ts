@@ -6,6 +6,7 @@ import type { ByteConnection } from "../../../src/migration/psync/byte-connectio
 import { CommandCutter } from "../../../src/migration/psync/cutter.ts";
 import { Feed, type FeedOptions, FeedStop } from "../../../src/migration/psync/feed.ts";
 import { Wakeup } from "../../../src/migration/psync/wakeup.ts";
+import { Obstacles } from "../../../src/rdb/obstacles.ts";
 import { ReplySplitter } from "../../../src/resp/reply-splitter.ts";
 import { decodeReply, encodeRequest } from "../../support/raw-connection.ts";
 
@@ -18,6 +19,12 @@ class HastyClock extends SystemClock {
     const timer = setImmediate(action);
     return { cancel: () => clearImmediate(timer) };
   }
+}
+
+function answerWhenQueued(name: string): string {
+  if (name === "TS.ADD") return "-ERR unknown command 'TS.ADD'";
+  if (name === "TS.DEL") return "-NOPERM no";
+  return name === "NOSUCH" ? "-ERR unknown command" : "+QUEUED";
 }
 
 /** `ADD x` appends to `units`. `NOSUCH` is refused when it is queued, `BAD` when it runs. */
@@ -61,12 +68,13 @@ class ModelWriter {
   #answer(words: string[], queued: string[][]): string | undefined {
     if (words[0] === "MULTI") return "+OK";
     if (words[1] === "MYSHARDID") return `+${this.setId}`;
+    if (words.at(-1) === "LENIENT") return "-ERR syntax error";
     if (words[1] === "OPEN") this.mark ??= "";
     if (words[1] === "OPEN") return `$${this.mark!.length}\r\n${this.mark}`;
     if (words[1] === "CLOSE") this.mark = undefined;
     if (words[1] === "RELEASE") return "-ERR unknown subcommand 'RELEASE'. Try FEED HELP.";
     if (words[0] !== "EXEC") queued.push(words);
-    if (words[0] !== "EXEC") return words[0] === "NOSUCH" ? "-ERR unknown command" : "+QUEUED";
+    if (words[0] !== "EXEC") return answerWhenQueued(words[0]!);
     const fault = this.faults.shift() ?? "none";
     const reply = fault.endsWith("before") ? "" : this.#exec(queued);
     if (fault.startsWith("lost")) return undefined;
@@ -77,13 +85,13 @@ class ModelWriter {
     const commands = queued.slice(1, -1);
     const [, , , from, to] = queued.at(-1)!;
     const bad = queued.findIndex(([name]) => name === "BAD");
-    if (commands.some(([name]) => name === "NOSUCH")) return "-EXECABORT";
+    if (commands.some(([name]) => answerWhenQueued(name!) !== "+QUEUED")) return "-EXECABORT";
     if (bad >= 0) return `-FEEDERROR ${bad} WRONGTYPE no`;
     if (commands.length > this.commandsMax) return "-OOM the transaction writes too much";
     if (from !== this.mark) return `-FEEDMARK ${this.mark}`;
     this.mark = to;
     this.units.push(commands.map(([, value]) => value!));
-    return "*1\r\n+OK";
+    return `*${queued.length}${"\r\n+OK".repeat(queued.length)}`;
   }
 }
 
@@ -137,6 +145,29 @@ test("every command is applied once through failures, a lack of memory, and a se
         expect(warnings.some((text) => text.includes("applied in parts"))).toBe(isDivided);
       },
     ),
+  );
+});
+
+test("skipping modules counts each refused command of a series once, and keeps its transaction whole", async () => {
+  const names = fc.array(fc.constantFrom("ADD", "ADD", "TS.DEL", "TS.ADD"), { minLength: 1 });
+  await fc.assert(
+    fc.asyncProperty(groups, faults, bytes, names, async (plain, script, size, cycle) => {
+      let count = 0;
+      const all = plain.map((group) =>
+        group.map((words) => words.with(0, cycle[count++ % cycle.length]!)),
+      );
+      const kept = valuesOf(all.map((group) => group.filter(([name]) => name === "ADD")));
+      const writer = Object.assign(new ModelWriter(), { faults: [...script] });
+      const obstacles = new Obstacles(["modules"]);
+      await applyAll(feedOf(writer, { obstacles }), all, size);
+      expect(writer.units.flat()).toEqual(kept);
+      expect(obstacles.tallies[0]?.count ?? 0).toBe(count - kept.length);
+      const parts = writer.units.flatMap((unit) => [
+        ...new Set(unit.map((value) => value.split(".")[0])),
+      ]);
+      expect(parts).toEqual([...new Set(parts)]);
+    }),
+    { numRuns: 50 },
   );
 });
 

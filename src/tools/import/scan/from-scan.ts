@@ -220,6 +220,7 @@ export async function importByScan(
     else
       target = await ImportTarget.openAt(sets, {
         source: name,
+        obstacles: request.obstacles,
         isReadOnly: isFollowing && !isReplacing,
         patienceMs: isFollowing ? Infinity : PATIENCE_MS,
         warn: (text) => environment.stderr.write(`dkv: ${text}\n`),

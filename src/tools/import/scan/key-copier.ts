@@ -96,6 +96,8 @@ export class KeyCopier {
           return this.#leaveOut(place, "oversized", error.reason, seen);
         if (error instanceof UnheldValue)
           return this.#leaveOut(place, error.kind, error.message, seen);
+        if (isSeriesDenied(error) && this.#request.obstacles.skips("modules"))
+          return this.#leaveOut(place, "modules", error.message, { type: SERIES_TYPE });
         if (!(error instanceof ValueChanged)) throw error;
         if (attempt === ATTEMPTS_MAX) throw restless(place, error);
       }
@@ -243,6 +245,11 @@ export class KeyCopier {
 /** The type that a key had at the last attempt. */
 interface SeenKey {
   type?: string;
+}
+
+/** Returns true if the source's user may not run a command on time series. */
+function isSeriesDenied(error: unknown): error is ToolError {
+  return error instanceof ToolError && /NOPERM .* 'ts\./i.test(error.message);
 }
 
 function hasLinks({ source, rules }: SeriesShape): boolean {
