@@ -131,6 +131,12 @@ describe("a query by labels", () => {
     ]);
   });
 
+  test("leaves the NaN of an empty bucket out of its group", async () => {
+    await ask("TS.ADD s 0 1 LABELS a 1; TS.ADD s 2 1; TS.ADD t 1 5 LABELS a 1");
+    const rows = await ask("TS.MRANGE - + AGGREGATION avg 1 EMPTY FILTER a=1 GROUPBY a REDUCE sum");
+    expect(`${rows[0][2]}`).toBe("0,1,1,5,2,1");
+  });
+
   test("has a quarter of the memory for its groups, and gives it back", async () => {
     const query = (ms) =>
       ask(`TS.MRANGE - + AGGREGATION sum ${ms} EMPTY FILTER a=1 GROUPBY a REDUCE max`);
