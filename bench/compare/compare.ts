@@ -23,7 +23,7 @@ import {
   sizeOf,
   words,
 } from "../command.ts";
-import { measureCpu } from "../cpu/cpu.ts";
+import { CPU_MAXMEMORY, measureCpu } from "../cpu/cpu.ts";
 import {
   type ContenderOptions,
   checkoutKind,
@@ -323,7 +323,9 @@ async function compareHeadlines(flags: CompareFlags): Promise<number> {
   await compareStrings(given);
   if (flags.only !== undefined) return 0;
   const out = flags.out === undefined ? {} : { out: flags.out.replace(/(\.json)?$/, ".cpu.json") };
-  return await measureCpu({ ...given, ...out, only: HEADLINE_CELLS });
+  const isDefault = compareCommand.getOptionValueSource("maxmemory") === "default";
+  const maxmemory = isDefault ? CPU_MAXMEMORY : flags.maxmemory;
+  return await measureCpu({ ...given, ...out, maxmemory, only: HEADLINE_CELLS });
 }
 
 export const compareCommand = benchmarkCommand("compare")

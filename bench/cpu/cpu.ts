@@ -204,6 +204,8 @@ async function runCell(
   return { ...measured, logBytes: logged < 0 ? undefined : logged / requests };
 }
 
+/** Holds all the data. */
+export const CPU_MAXMEMORY = "2gb";
 const CPU_DATA = { keys: 100_000, collections: 20_000, members: 1_000_000 };
 
 const CPU_SIZES = {
@@ -238,7 +240,7 @@ export function measureCpu(flags: CpuFlags): Promise<number> {
   });
 }
 
-export const cpuCommand = benchmarkCommand("cpu", { maxmemory: "2gb" })
+export const cpuCommand = benchmarkCommand("cpu", { maxmemory: CPU_MAXMEMORY })
   .description("server CPU and bytes of log a command against the fastest peer: a table and charts")
   .option(
     "--only <cells>",
