@@ -124,8 +124,7 @@ function Samples({ target, version, info }: ValueProps & { readonly info: Series
           onChange={setView}
         />
       </div>
-      {error !== undefined && <Notice tone="bad">{error}</Notice>}
-      {points !== undefined && show(points)}
+      {error === undefined ? points && show(points) : <Notice tone="bad">{error}</Notice>}
       <p class="keys-note muted" role="status">
         {isLoading ? "Loading…" : points && captionOf(points)}
       </p>
