@@ -14,9 +14,36 @@ function statusOf(value: number): string {
   return value.toExponential().replace(/e\+?/, "E");
 }
 
+const SHORT_SIZE_MAX = 2e6;
+const SHORT_DECIMALS = 3;
+const [PLUS, COMMA, MINUS, POINT, ZERO] = [0x2b, 0x2c, 0x2d, 0x2e, 0x30];
+
+/** Writes a usual measurement without making a text, whose garbage delays other clients (`bench series`). Returns false for other values. */
+function replyShort(reply: ReplyWriter, value: number): boolean {
+  const size = Math.abs(value);
+  let digits = Math.round(size * 10 ** SHORT_DECIMALS) | 0;
+  if (!(size >= 1 && size < SHORT_SIZE_MAX && digits / 10 ** SHORT_DECIMALS === size)) return false;
+  let decimals = SHORT_DECIMALS;
+  for (; decimals > 0 && digits % 10 === 0; decimals--) digits = (digits / 10) | 0;
+  let length = 1 + Number(value < 0) + Number(decimals > 0);
+  for (let rest = digits; rest > 0; rest = (rest / 10) | 0) length++;
+  reply.ensure(length);
+  const { buffer, length: start } = reply;
+  buffer[start] = reply.protocol === 2 ? PLUS : COMMA;
+  if (value < 0) buffer[start + 1] = MINUS;
+  for (let at = start + length; digits > 0; digits = (digits / 10) | 0) {
+    buffer[--at] = ZERO + (digits % 10);
+    if (--decimals === 0) buffer[--at] = POINT;
+  }
+  reply.length += length;
+  reply.crlf();
+  return true;
+}
+
 export function replySample(reply: ReplyWriter, time: number, value: number): void {
   reply.array(2);
   reply.integer(time);
+  if (replyShort(reply, value)) return;
   if (reply.protocol === 2) reply.simple(statusOf(value));
   else reply.double(Number.isNaN(value) ? "nan" : formatShortest(value));
 }

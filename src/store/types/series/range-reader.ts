@@ -14,7 +14,7 @@ import { Bucket } from "./bucket.ts";
 import { Samples } from "./runs.ts";
 import type { Sample, Series } from "./series.ts";
 
-const BATCH_SAMPLES = 1024;
+const BATCH_SAMPLES = 512;
 /** So many samples are aggregated in the time that one takes to reply. */
 const SAMPLES_PER_ELEMENT = 8;
 const EMPTY_BUCKETS_MAX = 1_000_000;
