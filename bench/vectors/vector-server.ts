@@ -8,9 +8,9 @@ import { DIMENSIONS, type Embeddings, NEIGHBOURS } from "./embeddings.ts";
 
 const PREFIX = "d:";
 const PROBE_INTERVAL_MS = 5;
-/** Sweeps and merges have ended once the server uses less than REST_CPU_SECONDS in REST_MS. */
+/** Sweeps and merges have ended once the server logs nothing in REST_MS, and uses less CPU than this. The probes alone may take a tenth of a core. */
+const REST_CPU_SECONDS = 0.15;
 const REST_MS = 500;
-const REST_CPU_SECONDS = 0.025;
 
 /** Filters by the tag of their documents. */
 export const FILTERS = {
@@ -85,9 +85,13 @@ export class VectorServer {
 
   /** Resolves when sweeps and merges have ended. */
   async rest(): Promise<void> {
-    for (let before = -1; this.process.cpuSeconds() - before > REST_CPU_SECONDS; ) {
-      before = this.process.cpuSeconds();
+    const { process } = this;
+    for (let isBusy = true; isBusy; ) {
+      const logBytes = await process.logBytes();
+      const seconds = process.cpuSeconds();
       await Bun.sleep(REST_MS);
+      isBusy =
+        process.cpuSeconds() - seconds > REST_CPU_SECONDS || (await process.logBytes()) > logBytes;
     }
   }
 
