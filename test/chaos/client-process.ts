@@ -22,7 +22,7 @@ export interface ClientShare {
   readonly lanes: number;
   /** The share of reads in what they do. */
   readonly reads: number;
-  /** The share of writes whose key is read at once. A replica or a cache is behind for only milliseconds. */
+  /** The mean number of reads of a key right after its write. A replica or a cache is behind for only milliseconds. */
   readonly rereads: number;
   /** It works only during checks, so it is idle through every fault. */
   readonly isIdle?: boolean;
@@ -180,7 +180,8 @@ class Lane {
     const step = this.#workload.next(Math.floor(sinceStartMs / plan.generationMs));
     const { outcome } = await this.#perform(step);
     if (step.call.kind === "get") return false;
-    if (outcome === "ok" && this.#random.chance(this.share.rereads))
+    const rereadCount = outcome === "ok" ? Math.floor(this.share.rereads + this.#random.unit()) : 0;
+    for (let i = 0; i < rereadCount; i++)
       await this.#perform({ key: step.key, call: { kind: "get" } });
     return outcome === "unknown";
   }

@@ -30,7 +30,8 @@ export function clientsFor(
     { kind: glide, lanes: 2, ...WORKER },
   ];
   if (options.target === "redis") return clients;
-  clients.push({ kind: "node-redis, cache", ...REREADER });
+  // The first read fills the cache, and the second is served from it.
+  clients.push({ kind: "node-redis, cache", ...REREADER, rereads: 2 });
   // The others need to be told which nodes are replicas.
   if (options.announcesPrimary === true) return clients;
   clients.push({ kind: "GLIDE, readFrom", ...REREADER });

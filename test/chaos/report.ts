@@ -97,13 +97,16 @@ export function summarize(options: CampaignOptions, result: CampaignResult): Rep
 function omissionsOf(options: CampaignOptions, result: CampaignResult): string[] {
   const { faults, history, replicaReads } = result;
   const kinds = new Set(options.hasFeed ? [] : clientsFor(options).map(({ kind }) => kind));
-  const unserved = [...kinds].filter((kind) => {
+  const unserved = [...kinds].flatMap((kind) => {
     const { reads = 0, writes = 0, cached = 0, excused = 0 } = history.clients.get(kind) ?? {};
-    return reads === 0 || writes === 0 || (kind === "node-redis, cache" && cached + excused === 0);
+    if (reads === 0 || writes === 0)
+      return [`${kind}: ${reads} reads and ${writes} writes were answered`];
+    const isCacheUnused = kind === "node-redis, cache" && cached + excused === 0;
+    return isCacheUnused ? [`${kind}: none of ${reads} reads came from the cache`] : [];
   });
   return [
     ...(faults.length === 0 ? ["no fault was inflicted"] : []),
-    ...unserved.map((kind) => `${kind}: its reads or its writes were never answered`),
+    ...unserved,
     ...(replicaReads === undefined ? [] : complaintsAboutReads(replicaReads)),
   ];
 }
