@@ -43,6 +43,8 @@ export async function startStandalone(
   if (hasStore) firstStart = await FirstStart.prepareFor(store, parts);
   await Replicaof.configure(store, parts.config, logger.child("server"));
   const keeper = new MemoryKeeper(parts, store);
+  // A server would take these seconds for a rest, and begin to flush and merge just as its first clients arrive.
+  if (firstStart === undefined) await warmUp?.(store);
   const listening = new Server({ ...serverOptions(parts), store, onInput: () => keeper.wake() });
   server = listening;
   watchBackup(archiver, listening.context);
@@ -56,7 +58,6 @@ export async function startStandalone(
     await archiver?.close();
     await store.close();
   };
-  if (firstStart === undefined) await warmUp?.(store);
   keeper.onTimer = (lateMs) => listening.stalls.sample(lateMs);
   listening.listen();
   if (firstStart !== undefined) {

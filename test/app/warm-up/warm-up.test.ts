@@ -1,9 +1,11 @@
-import { expect, test } from "bun:test";
+import { expect, spyOn, test } from "bun:test";
+import { startStandalone } from "../../../src/app/node/standalone-node.ts";
 import type { SharedParts } from "../../../src/app/warm-up/scratch-server.ts";
 import { DATA_BYTES_MIN, WarmUp } from "../../../src/app/warm-up/warm-up.ts";
 import type { LogFields, Logger } from "../../../src/base/logger.ts";
 import { Config } from "../../../src/config/config.ts";
 import type { Store } from "../../../src/store/store.ts";
+import { imageOf, StartingNode } from "../../migration/load/starting-node.ts";
 import { SimulatedClock } from "../../support/simulated-clock.ts";
 
 const MIB = 1 << 20;
@@ -69,6 +71,27 @@ test("a server starts although its warm-up has failed", async () => {
   node.isBroken = true;
   await warmUp.beforeServing(storeOf(DATA_BYTES_MIN));
   expect(node.lines).toEqual([{ error: new Error("no descriptor") }]);
+});
+
+test("a store does not take the seconds of a warm-up for a rest", async () => {
+  const { parts, clock } = new StartingNode(imageOf({}));
+  const timers = spyOn(clock, "every");
+  const fireTimers = () => {
+    for (const [, fire] of timers.mock.calls) fire();
+  };
+  let maintain: unknown;
+  const node = await startStandalone(parts, ({ housekeeping }) => {
+    maintain = spyOn(housekeeping, "maintain");
+    fireTimers();
+    return Promise.resolve();
+  });
+  try {
+    expect(maintain).not.toHaveBeenCalled();
+    fireTimers();
+    expect(maintain).toHaveBeenCalled();
+  } finally {
+    await node.stop();
+  }
 });
 
 test("a replica warms up once, when it has data, and runs no round after it has lost that role", async () => {
