@@ -20,24 +20,16 @@ import { SUSPENDED } from "../../store/units/interrupt.ts";
 import { onIndexes, runQuery } from "../shared/query-run.ts";
 import { slotHashOfLinks } from "../shared/series-links.ts";
 import {
+  askUntilCovered,
   askWithinMemory,
   askWriters,
-  coverAllSlotsOnce,
   hasLostSlots,
   hasWriterBefore,
   isAnsweredHere,
-  mayAskAgain,
-  RETRIES_MS_MAX,
   requireNode,
   servedSlots,
 } from "../shared/set-questions.ts";
-import {
-  decodeRowsOfSet,
-  encodeRowsOfSet,
-  mergeRowsOfSets,
-  NO_SLOTS,
-  type RowsOfSet,
-} from "./encoded-rows.ts";
+import { decodeRowsOfSet, encodeRowsOfSet, mergeRowsOfSets, NO_SLOTS } from "./encoded-rows.ts";
 import { LABEL_QUERIES, LabelPlan, type LabelQuery } from "./label-plans.ts";
 
 const SLOTS_MOVE = new Refusal("TRYAGAIN slots are moving");
@@ -79,27 +71,16 @@ function rowsHere(context: CommandContext, plan: LabelPlan): RowSource {
   };
 }
 
-async function askUntilCovered(
-  context: CommandContext,
-  words: readonly Buffer[],
-): Promise<RowsOfSet[]> {
-  const endMs = context.server.clock.monotonicMs() + RETRIES_MS_MAX;
-  do {
-    const answers = (await askWriters(context, words)).map(decodeRowsOfSet);
-    if (coverAllSlotsOnce(answers)) return answers;
-  } while (await mayAskAgain(context, endMs));
-  throw SLOTS_MOVE;
-}
-
 function rowsOfSets(context: CommandContext, query: LabelQuery): RowSource {
   if (hasWriterBefore(context, SERIES_FORMAT)) throw NOT_UPGRADED;
   const words = ["TS._READ", ...argumentsOf(context.request), query].map((word) =>
     Buffer.from(word, "latin1"),
   );
+  const askOnce = async () => (await askWriters(context, words)).map(decodeRowsOfSet);
   const ask = () =>
     askWithinMemory(
       context,
-      () => askUntilCovered(context, words),
+      () => askUntilCovered(context, askOnce, { error: SLOTS_MOVE }),
       ({ bytes }) => bytes.length,
       Infinity,
     );

@@ -22,7 +22,7 @@ export interface SlotAnswer {
 }
 
 const RETRY_MS = 20;
-export const RETRIES_MS_MAX = 10_000;
+const RETRIES_MS_MAX = 10_000;
 /** A node answers these when another one has become the writer. */
 const OF_FORMER_WRITER = [SUSPENDED.reply, READ_ONLY];
 const NOT_NESTED = new CommandError(
@@ -51,7 +51,7 @@ export function decodeMessage<Message>(bytes: Buffer): Message {
 }
 
 /** Waits a moment. Resolves to false after `endMs`, or if the client has gone. */
-export async function mayAskAgain(
+async function mayAskAgain(
   { server: { clock }, client }: CommandContext,
   endMs: number,
 ): Promise<boolean> {
@@ -83,7 +83,7 @@ export function hasWriterBefore({ server }: CommandContext, format: number): boo
   );
 }
 
-export function coverAllSlotsOnce(answers: readonly SlotAnswer[]): boolean {
+function coverAllSlotsOnce(answers: readonly SlotAnswer[]): boolean {
   const ranges = answers
     .flatMap(({ slots }) => slots)
     .sort((one, other) => one.start - other.start);
@@ -91,6 +91,29 @@ export function coverAllSlotsOnce(answers: readonly SlotAnswer[]): boolean {
     ranges.at(-1)?.end === SLOT_COUNT - 1 &&
     ranges.every(({ start }, at) => start === (ranges[at - 1]?.end ?? -1) + 1)
   );
+}
+
+interface Coverage {
+  readonly timeoutMs?: number;
+  /** Thrown when the time is over. */
+  readonly error: Error;
+  /** Called after answers that do not cover the slots. Rejects if asking again is of no use. */
+  readonly onGap?: () => Promise<void>;
+}
+
+/** Asks again until the answers cover each slot exactly once. */
+export async function askUntilCovered<Answer extends SlotAnswer>(
+  context: CommandContext,
+  ask: () => Promise<Answer[]>,
+  { timeoutMs = RETRIES_MS_MAX, error, onGap }: Coverage,
+): Promise<Answer[]> {
+  const endMs = context.server.clock.monotonicMs() + Math.min(timeoutMs, RETRIES_MS_MAX);
+  do {
+    const answers = await ask();
+    if (coverAllSlotsOnce(answers)) return answers;
+    await onGap?.();
+  } while (await mayAskAgain(context, endMs));
+  throw error;
 }
 
 /** Rows must not wait for memory, since they are in it already. If there is none, the query drops them, waits, and asks again. */
