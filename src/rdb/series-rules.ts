@@ -106,14 +106,14 @@ const FORMS: Readonly<Record<Aggregation, StateForm>> = {
   },
   [Aggregation.avg]: {
     read(reader, version) {
-      const sum = anyDouble(reader);
+      const main = anyDouble(reader);
       const count = anyDouble(reader);
-      return { count, main: version >= 4 && readFlag(reader) ? sum * count : sum, second: 0 };
+      return { count, main, second: Number(version >= 4 && readFlag(reader)) };
     },
-    write(writer, { count, main }) {
+    write(writer, { count, main, second }) {
       writeDouble(writer, main);
       writeDouble(writer, count);
-      writeUnsigned(writer, 0);
+      writeUnsigned(writer, Number(second !== 0));
     },
   },
   [Aggregation.twa]: {

@@ -48,7 +48,8 @@ export interface BucketGrid {
  *
  *     aggregation             main           second
  *     min, max, range         least value    greatest value
- *     sum, avg                sum
+ *     sum                     sum
+ *     avg                     sum, or mean   1 if the sum has overflowed, so that `main` is the mean
  *     std.*, var.*            sum            sum of squares
  *     first, last             that value
  *     twa                     area           the time at which the area begins; it ends at the newest sample

@@ -6,6 +6,7 @@
 
 import { RecordType } from "../../base/record/record.ts";
 import { CommandError } from "../../base/reply-errors.ts";
+import { isTemporaryKey } from "../../base/temporary-keys.ts";
 import { isSameKey, isWord, keysFit, SYNTAX_ERROR, selectKey } from "../../execution/arguments.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import { copyPlan, stringCopyPlan } from "../../store/jobs/copy.ts";
@@ -168,7 +169,7 @@ const copy = (context: CommandContext): void => {
   }
   copyKey(context, 2, database);
   // An import builds a large series under another name, and publishes it with its links by COPY.
-  if (isSeries && !context.client.isFeed)
+  if (isSeries && !(context.client.isFeed && isTemporaryKey(keyAt(context, 1))))
     store.inDatabase(database, () => rulesAt(context, 2).change({ source: undefined, rules: [] }));
   reply.integer(1);
 };

@@ -3,22 +3,22 @@
  *
  * Hot: add. Only a late sample of a series with rules takes steps.
  */
-import { DuplicatePolicy, SAMPLE_TIME_MAX } from "../../base/record/series-shape.ts";
-import { CommandError, Refusal } from "../../base/reply-errors.ts";
-import { isSameKey, isWord, keysFit } from "../../execution/arguments.ts";
+
+import { DuplicatePolicy } from "../../base/record/series-shape.ts";
+import { isSameKey, keysFit } from "../../execution/arguments.ts";
 import { inSteps } from "../../execution/command-steps.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import type { Steps } from "../../store/jobs/job.ts";
 import { Bucket } from "../../store/types/series/bucket.ts";
 import type { AddOutcome } from "../../store/types/series/series.ts";
 import { rulesAt } from "../shared/series-links.ts";
+import { type SampleAnswer, senderOf } from "./sample-senders.ts";
 import {
   afterOption,
   BAD_TIME,
   boundsAt,
   defaultPolicy,
   existingSeries,
-  LATE_TIME,
   newShape,
   numberAt,
   policyOption,
@@ -32,69 +32,26 @@ import {
 const SAMPLE_WORDS = 3;
 const STEP_SAMPLES = 64;
 const NO_SERIES = seriesError("the key is not a TSDB key");
-const TOO_OLD = seriesError("Timestamp is older than retention");
-const BLOCKED = seriesError(
-  "Error at upsert, update is not supported when DUPLICATE_POLICY is set to BLOCK mode",
-);
-const NAN_WORDS = ["nan", "-nan", "+nan"];
-const UNKNOWN_POLICY = seriesError(
-  "a duplicate sample in a series without a policy: set ts-duplicate-policy to the source's default",
-);
 const BAD_CHANGE = seriesError("invalid increase/decrease value");
-const BEFORE_LAST = new CommandError(
-  "TSDB: timestamp must be equal to or higher than the maximum existing timestamp",
-);
 const BEYOND_RETENTION = seriesError(
   "When a series has compactions, deleting samples or compaction buckets beyond the series retention period is not possible",
 );
 
-type Answer = number | CommandError;
-
-const valid = (answer: Answer): number => {
+const valid = (answer: SampleAnswer): number => {
   if (typeof answer === "number") return answer;
   throw answer;
 };
 
-/** Throws a Refusal unless the feed is lenient, since an error within TS.MADD's reply would not stop it. */
-const stopStrictFeed = ({ client }: CommandContext, error: CommandError): CommandError => {
-  if (!client.isLenientFeed) throw new Refusal(error.reply);
-  return error;
-};
+const isChange = (outcome: AddOutcome | undefined) => outcome === "appended" || outcome === "late";
 
-/** Returns the answer for a sample of TS.MADD with a bad time or value. A feed's source may hold that sample. */
-const answerOfBad = (context: CommandContext, index: number, error: CommandError): Answer => {
-  const { client, request } = context;
-  if (!client.isFeed) return error;
-  if (error === LATE_TIME || NAN_WORDS.some((word) => isWord(request, index + 2, word)))
-    stopStrictFeed(context, error);
-  // The feeder has counted the sample (migration/psync/series-obstacles.ts), or the source has refused it, too.
-  return 0;
-};
-
-const answerOf = (context: CommandContext, outcome: AddOutcome, time: number): Answer => {
-  const { store, client, server } = context;
-  const { root } = store.series;
-  if (outcome === "appended" || outcome === "late") return time;
-  if (outcome === "ignored") return root.lastTime;
-  if (!client.isFeed) return outcome === "blocked" ? BLOCKED : TOO_OLD;
-  // Older releases of Redis also pass on the samples that they have refused. But the source may have another default policy.
-  const isPolicyKnown = root.policy !== undefined || server.config.isSet("ts-duplicate-policy");
-  if (outcome === "blocked" && !isPolicyKnown) return stopStrictFeed(context, UNKNOWN_POLICY);
-  return time;
+const answerOf = (context: CommandContext, outcome: AddOutcome, time: number): SampleAnswer => {
+  if (isChange(outcome)) return time;
+  if (outcome === "ignored") return context.store.series.root.lastTime;
+  return senderOf(context).answerRefused(context, outcome, time);
 };
 
 const policyOf = (context: CommandContext): DuplicatePolicy =>
   context.store.series.root.policy ?? defaultPolicy(context);
-
-/** Older releases of Redis pass `*` on as it is. A feed runs many such commands within a millisecond, and each is a new sample. */
-const ownTime = (
-  { client, request, store }: CommandContext,
-  index: number,
-  time: number,
-): number =>
-  client.isFeed && isWord(request, index, "*")
-    ? Math.min(Math.max(time, store.series.root.lastTime + 1), SAMPLE_TIME_MAX)
-    : time;
 
 /** Saves the series of argument `index`, and writes the buckets that have closed. */
 const save = (context: CommandContext, index: number): void => {
@@ -123,7 +80,7 @@ const addOne = (
   if (series.dependsOnSource) rulesAt(context, 1).openForAdd();
   const outcome = series.add(time, value, policy);
   const answer = valid(answerOf(context, outcome, time));
-  if (outcome !== "ignored") save(context, 1);
+  if (isChange(outcome)) save(context, 1);
   if (outcome === "late" && series.root.ruleCount > 0)
     return repairThenReply(context, time, time, answer);
   context.reply.integer(answer);
@@ -140,38 +97,39 @@ const add = (context: CommandContext): Steps | undefined => {
   if (!series.tryOpen()) throw NO_SERIES;
   if (!series.exists) create(context, 4);
   const policy = series.exists ? policyOption(context.request, 4, "on_duplicate") : undefined;
-  return addOne(context, ownTime(context, 2, time), value, policy ?? policyOf(context));
+  const ownTime = senderOf(context).timeOf(context, 2, time);
+  return addOne(context, ownTime, value, policy ?? policyOf(context));
 };
 
 const increase = (context: CommandContext, sign: 1 | -1): Steps | undefined => {
-  const { request, store, client } = context;
+  const { request, store } = context;
+  const sender = senderOf(context);
   const series = selectSeries(context, 1).open();
   const value = series.root.lastValue + sign * numberAt(request, 2);
-  if (client.isFeed ? Number.isNaN(value) : !Number.isFinite(value)) throw BAD_CHANGE;
+  if (!sender.allowsTotal(value)) throw BAD_CHANGE;
   const index = afterOption(request, 3, "timestamp");
   if (index === request.count) throw BAD_TIME;
   const time = index === 0 ? Math.floor(store.nowMs) : valid(sampleTimeAt(context, index));
-  const { lastTime } = series.root;
-  // Redis passes this command on without its time, and its clock may be ahead.
-  if (time < lastTime && !client.isFeed) throw BEFORE_LAST;
+  const ownTime = sender.timeOfIncrement(time, series.root.lastTime);
   if (!series.exists) create(context, 3);
-  return addOne(context, Math.max(time, lastTime), value, DuplicatePolicy.last);
+  return addOne(context, ownTime, value, DuplicatePolicy.last);
 };
 
 /** Adds the sample whose key is argument `index` to the open series, and appends its answer. */
 const addAt = (
   context: CommandContext,
   index: number,
-  answers: Answer[],
+  answers: SampleAnswer[],
 ): AddOutcome | undefined => {
   const { series } = context.store;
+  const sender = senderOf(context);
   const value = sampleValueAt(context, index + 2);
   const time = sampleTimeAt(context, index + 1);
-  if (typeof value !== "number") answers.push(answerOfBad(context, index, value));
-  else if (typeof time !== "number") answers.push(answerOfBad(context, index, time));
+  if (typeof value !== "number") answers.push(sender.answerBad(context, index, value));
+  else if (typeof time !== "number") answers.push(sender.answerBad(context, index, time));
   else if (!series.exists) answers.push(NO_SERIES);
   else {
-    const own = ownTime(context, index + 1, time);
+    const own = sender.timeOf(context, index + 1, time);
     const outcome = series.add(own, value, policyOf(context));
     answers.push(answerOf(context, outcome, own));
     return outcome;
@@ -180,7 +138,7 @@ const addAt = (
 };
 
 /** Adds the next samples of one key, with one save. Returns true if the rules need a repair for the last one. */
-const addOfKey = (context: CommandContext, first: number, answers: Answer[]): boolean => {
+const addOfKey = (context: CommandContext, first: number, answers: SampleAnswer[]): boolean => {
   const { request } = context;
   const series = selectSeries(context, first);
   const end = Math.min(request.count, first + STEP_SAMPLES * SAMPLE_WORDS);
@@ -194,7 +152,7 @@ const addOfKey = (context: CommandContext, first: number, answers: Answer[]): bo
     at += SAMPLE_WORDS
   ) {
     const outcome = addAt(context, at, answers);
-    isChanged ||= outcome === "appended" || outcome === "late";
+    isChanged ||= isChange(outcome);
     needsRepair = outcome === "late" && series.root.ruleCount > 0;
   }
   if (isChanged) save(context, first);
@@ -205,7 +163,7 @@ function* addMany(context: CommandContext): Steps {
   const { count } = context.request;
   if ((count - 1) % SAMPLE_WORDS !== 0) throw wrongArity("ts.madd");
   if (!keysFit(context, 1, count, SAMPLE_WORDS)) return;
-  const answers: Answer[] = [];
+  const answers: SampleAnswer[] = [];
   for (
     let index = 1, stepEnd = STEP_SAMPLES;
     index < count;

@@ -7,6 +7,7 @@
  *   apply(batch) ──────┘
  */
 import type { Timer } from "../../base/clock.ts";
+import { isTemporaryKey } from "../../base/temporary-keys.ts";
 import { CommandBatch } from "../../migration/psync/batch.ts";
 import { CommandCutter } from "../../migration/psync/cutter.ts";
 import { type Feed, FeedStop } from "../../migration/psync/feed.ts";
@@ -19,7 +20,6 @@ import { EXIT_FAILED, ToolError } from "../tool-error.ts";
 import { deleteKeys } from "./target-deletion.ts";
 import { BatchDivider, type StreamRules } from "./target-divider.ts";
 import { TargetSets } from "./target-sets.ts";
-import { TEMPORARY_PREFIX } from "./value-commands.ts";
 
 export interface ImportTargetOptions {
   /** Begins with SOURCE_PREFIX, by which `import --end` finds it. */
@@ -41,8 +41,6 @@ const ABANDON_MS = 3000;
 const STAGED_BYTES_MAX = 112 * 1024;
 /** Most bytes of a marker, a length and two line ends. */
 const FRAMING_BYTES_MAX = 16;
-
-const isTemporary = (key: Buffer) => key.toString("latin1").startsWith(`${TEMPORARY_PREFIX}{`);
 
 function toolErrorOf(error: unknown): unknown {
   if (error instanceof ToolError || error instanceof ObstacleError) return error;
@@ -194,7 +192,7 @@ export class ImportTarget {
   async deleteKeysOfShard(): Promise<void> {
     if (this.#copy === undefined) this.#beginCopy();
     await this.flush();
-    const isChosen = (key: Buffer) => this.#applying.isOfShard(key) || isTemporary(key);
+    const isChosen = (key: Buffer) => this.#applying.isOfShard(key) || isTemporaryKey(key);
     await settle(this.#feeds.map((_, set) => this.#deleteKeysOf(set, isChosen)));
   }
 
@@ -307,7 +305,7 @@ export class ImportTarget {
     const deletions = this.#feeds.map(async (feed, set) => {
       if ((parseMark(feed.mark)?.offset ?? 0) >= batch.offsetAfter(index)) return;
       // The copy of another shard may be building a value in a temporary key.
-      await this.#deleteKeysOf(set, (key) => this.#applying.isOfShard(key) && !isTemporary(key));
+      await this.#deleteKeysOf(set, (key) => this.#applying.isOfShard(key) && !isTemporaryKey(key));
       await feed.apply(CommandBatch.empty(flush.endOffset, flush.endDatabase), id);
     });
     await settle(deletions);

@@ -7,6 +7,7 @@
 
 import { missingCase } from "../../base/assert.ts";
 import { keySlotOf, type SlotHash } from "../../base/slots/slot.ts";
+import { TEMPORARY_PREFIX } from "../../base/temporary-keys.ts";
 import { formatDouble } from "../../base/text/double.ts";
 import { checksumBytes, crc64 } from "../../rdb/crc64.ts";
 import type { FilterPart } from "../../rdb/module-values.ts";
@@ -21,7 +22,6 @@ import { seriesCommands } from "./series-commands.ts";
 type Word = Words[number];
 type PartOf<Kind> = StreamPart & { readonly kind: Kind };
 
-export const TEMPORARY_PREFIX = "dkv-import:";
 const PART_BYTES = 32 * 1024;
 const PART_ELEMENTS = 512;
 /** The version of the format that has RdbType.STREAM_5. */

@@ -148,6 +148,25 @@ describe("a query by labels", () => {
   });
 });
 
+test("avg stays finite if its sum overflows, in a range and in a rule that is restored", async () => {
+  const large = 2 ** 1023;
+  await ask(
+    "TS.CREATE from; TS.CREATE to; TS.CREATERULE from to AGGREGATION avg 10",
+    `TS.MADD from 1 ${large} from 2 ${large} from 3 ${large}`,
+    "EVAL redis.call('RESTORE',KEYS[1],0,redis.call('DUMP',KEYS[1]),'REPLACE') 1 from",
+    "TS.MADD from 4 0 from 10 0",
+  );
+  for (const query of ["TS.RANGE from 0 9 AGGREGATION avg 10", "TS.RANGE to - +"])
+    expect(Number((await ask(query))[0][1]) / large).toBeCloseTo(0.75, 12);
+});
+
+test("a feed's refused sample breaks no WATCH", async () => {
+  await ask("TS.ADD kept 1 1 DUPLICATE_POLICY block");
+  const watcher = await connect("WATCH kept");
+  await ask("FEED OPEN f; TS.ADD kept 1 2; FEED CLOSE f");
+  expect(await askLast(watcher, "MULTI; EXEC")).toEqual([]);
+});
+
 describe("a rule", () => {
   test.each([
     ["RENAME from new; TS.ADD new 10 1; TS.GET to", [0, "5"]],
@@ -157,6 +176,10 @@ describe("a rule", () => {
     ["COPY from from DB 1; COPY to to DB 1; SELECT 1; TS.ADD from 10 1; TS.GET to", []],
     [
       "FEED OPEN f; COPY from new; COPY new from REPLACE; FEED CLOSE f; TS.ADD from 10 1; TS.GET to",
+      [],
+    ],
+    [
+      "RENAME from dkv-import:{0}; FEED OPEN f; COPY dkv-import:{0} dkv-import:{1}; COPY dkv-import:{1} dkv-import:{0} REPLACE; FEED CLOSE f; TS.ADD dkv-import:{0} 10 1; TS.GET to",
       [0, "5"],
     ],
     ["MOVE from 1; MOVE to 1; SELECT 1; TS.ADD from 10 1; TS.GET to", [0, "5"]],

@@ -70,7 +70,8 @@ export class Bucket implements BucketState {
   add(time: number, value: number): void {
     const { aggregation } = this;
     const isFirst = this.count++ === 0;
-    if (aggregation === Aggregation.sum || aggregation === Aggregation.avg) this.main += value;
+    if (aggregation === Aggregation.sum) this.main += value;
+    else if (aggregation === Aggregation.avg) this.#addToMean(value);
     else if (aggregation <= Aggregation.max || aggregation === Aggregation.range) {
       if (isFirst || value < this.main) this.main = value;
       if (isFirst || value > this.second) this.second = value;
@@ -81,6 +82,18 @@ export class Bucket implements BucketState {
       this.main += value;
       this.second += value * value;
     } else if (isFirst || aggregation === Aggregation.last) this.main = value;
+  }
+
+  /** Keeps the sum while that is finite, and the mean itself from then on. */
+  #addToMean(value: number): void {
+    const { count, main } = this;
+    const hasSum = this.second === 0;
+    if (hasSum && Number.isFinite(main + value)) {
+      this.main += value;
+      return;
+    }
+    this.main = (hasSum ? main / count : main * ((count - 1) / count)) + value / count;
+    this.second = 1;
   }
 
   /** The height at `edge` of the line from the last sample to the given one. */
@@ -125,7 +138,7 @@ export class Bucket implements BucketState {
       case Aggregation.range:
         return second - main;
       case Aggregation.avg:
-        return main / count;
+        return second === 0 ? main / count : main;
       case Aggregation.twa:
         return this.#meanUpTo(this.#lastTime, this.#lastValue);
       case Aggregation["var.p"]:

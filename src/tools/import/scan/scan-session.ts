@@ -5,6 +5,7 @@
  */
 
 import { sleep } from "../../../base/clock.ts";
+import { TEMPORARY_PREFIX } from "../../../base/temporary-keys.ts";
 import { countText } from "../../../base/text/figures.ts";
 import type { NodeLink } from "../../remote/node-link.ts";
 import type { Pace } from "../../remote/pace.ts";
@@ -18,7 +19,6 @@ import { RemoteValue } from "../../remote/remote-value.ts";
 import { ProgressLine } from "../../terminal/progress-line.ts";
 import { EXIT_FAILED, ToolError } from "../../tool-error.ts";
 import type { ImportRequest } from "../import-request.ts";
-import { TEMPORARY_PREFIX } from "../value-commands.ts";
 import { ChangeReports } from "./change-reports.ts";
 import type { IndexCopier } from "./index-copier.ts";
 import type { KeyCopier } from "./key-copier.ts";
