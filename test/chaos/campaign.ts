@@ -129,6 +129,8 @@ const FIRST_ANSWERS = 200;
 const FIRST_MS_MAX = 120_000;
 /** A fault may come when the last move has just been decided. */
 const ATTEMPTS_PER_MOVE = 2;
+/** A short run has few attempts, so misses do not average out. */
+const SPARE_ATTEMPTS = 6;
 
 /** Between two long units of a client. A slot that moves must get less than the rate of moves. */
 const LONG_PAUSE_MS = 1000;
@@ -351,7 +353,7 @@ export class Campaign {
     const { minutes, moves, once } = this.#options;
     if (moves !== undefined) {
       const isDone = this.#lab.moves!.interruptions.length >= moves;
-      return !isDone && count < moves * ATTEMPTS_PER_MOVE;
+      return !isDone && count < moves * ATTEMPTS_PER_MOVE + SPARE_ATTEMPTS;
     }
     if (once) return count < this.#chosen.length;
     return sharedMicros() < firstMicros + minutes * 60e6;

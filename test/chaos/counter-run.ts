@@ -44,6 +44,8 @@ const POLL_MS = 20;
 /** A restart takes seconds, so a short run has no kill. */
 const KILLED_EVERY = 15;
 const SAID_EVERY = 25;
+/** A run continues for at most so many more while it lacks a handover, a pause or a move. */
+const SPARE_DISTURBANCES = 100;
 
 class Disturber {
   readonly #cluster: DkvCluster;
@@ -61,7 +63,9 @@ class Disturber {
 
   /** One after the other, with slots that move meanwhile. */
   async run(count: number, say: (line: string) => void): Promise<void> {
-    const isOver = () => this.count >= count;
+    const { done } = this;
+    const hasEachKind = () => Math.min(done.handovers, done.pauses, done.moves) > 0;
+    const isOver = () => this.count >= count + (hasEachKind() ? 0 : SPARE_DISTURBANCES);
     const report = () => {
       if (this.count % SAID_EVERY === 0) say(JSON.stringify(this.done));
     };

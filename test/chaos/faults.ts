@@ -103,7 +103,10 @@ async function isolateWithClient(lab: Lab): Promise<void> {
   const { writer } = await lab.membersOf(lab.anySet());
   const side = [writer.host, lab.random.pick(CLIENT_HOSTS)];
   const cuts = between(side, lab.othersThan(side));
-  await lab.whileCut(cuts, () => lab.hold(...REPLACED_MS));
+  await lab.whileCut(cuts, async () => {
+    await lab.hold(...REPLACED_MS);
+    await lab.holdUntilReplaced(writer);
+  });
 }
 
 async function stopCoordination(lab: Lab): Promise<void> {
@@ -151,8 +154,9 @@ async function powerOff(lab: Lab): Promise<void> {
 }
 
 async function handOver(lab: Lab): Promise<void> {
-  const { replicas } = await lab.membersOf(lab.anySet());
+  const { writer, replicas } = await lab.membersOf(lab.anySet());
   await lab.handOver(lab.random.pick(replicas));
+  await lab.holdUntilReplaced(writer);
   await lab.hold(500, 2000);
 }
 

@@ -21,6 +21,8 @@ const EXIT_MS_MAX = 20_000;
 export interface LabOptions {
   readonly sets: number;
   readonly nodesPerSet: number;
+  /** True if each fault comes only once. */
+  readonly once: boolean;
 }
 
 /** There is nobody that this could be done to now: no wonder while another fault is at work. */
@@ -70,6 +72,15 @@ export class Lab {
 
   hold(minMs: number, maxMs: number): Promise<void> {
     return Bun.sleep(this.random.between(minMs, maxMs));
+  }
+
+  /** Prolongs a fault that comes only once until `writer` has a successor. The verdict tells if none has come in time. */
+  async holdUntilReplaced(writer: LabNode): Promise<void> {
+    if (!this.#options.once) return;
+    const set = this.#sets.find(({ nodes }) => nodes.includes(writer));
+    if (set === undefined) return;
+    const others = { ...set, nodes: set.nodes.filter((node) => node !== writer) };
+    await this.membersOf(others).catch(() => undefined);
   }
 
   /** Loses packets while `during` runs. */

@@ -101,6 +101,7 @@ async function killSide(lab: Lab, kind: string, side: keyof Omit<Caught, "moves"
   await victim.process.kill();
   note(lab, kind, await openByDocuments(lab, caught, victim));
   await lab.hold(...DOWN_MS);
+  await lab.holdUntilReplaced(victim);
 }
 
 async function stopCoordination(
