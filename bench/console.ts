@@ -4,9 +4,9 @@
  * A page is played by its calls. Spans with pages and without alternate, on a cluster without clients. The span without comes
  * last, so that what is left of the nodes' start counts against the pages. An idle node is the worst case: each call finds its caches cold.
  */
-import type { Overview, UnchangedOverview } from "../src/http/console/api/overview-answer.ts";
-import { POLL_MS } from "../src/http/console/api/overview-survey.ts";
-import { ConsoleCalls } from "../test/http/console/calls.ts";
+import type { Overview, UnchangedOverview } from "../src/console/api/overview-answer.ts";
+import { POLL_MS } from "../src/console/api/overview-survey.ts";
+import { ConsoleCalls } from "../test/console/calls.ts";
 import { freePort } from "../test/support/ports.ts";
 import {
   COPIES,

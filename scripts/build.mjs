@@ -20,11 +20,11 @@ const BYTECODE = ["--bytecode", "--format=esm"];
 const WORKERS = ["src/lsm/worker/storage-worker.ts", "src/backup/archiver/backup-worker.ts"];
 const PROGRAMS = ["--root=src", "src/main.ts", ...WORKERS];
 
-/** Bundles the console's page into a folder that ends with this process. Returns the file (src/http/console/page-files.ts). */
+/** Bundles the console's page into a folder that ends with this process. Returns the file (src/console/page-files.ts). */
 function bundleConsole() {
   const folder = mkdtempSync(join(tmpdir(), "dkv-build-"));
   process.on("exit", () => rmSync(folder, { recursive: true, force: true }));
-  const { status, stdout } = spawnSync(findBun(), ["src/http/console/bundler.ts"], {
+  const { status, stdout } = spawnSync(findBun(), ["src/console/bundler.ts"], {
     cwd: ROOT,
     stdio: ["ignore", "pipe", 2],
     maxBuffer: Number.POSITIVE_INFINITY,

@@ -9,7 +9,7 @@ const TSC = "node_modules/typescript/bin/tsc";
 const KNIP = "node_modules/knip/bin/knip-bun.js";
 const CHECKS = [
   { name: "types", script: TSC, args: ["--noEmit", "-p", "."] },
-  { name: "types of the console", script: TSC, args: ["-p", "src/http/console/page"] },
+  { name: "types of the console", script: TSC, args: ["-p", "src/console/page"] },
   { name: "lint", script: "node_modules/@biomejs/biome/bin/biome", args: ["check"] },
   { name: "layers", script: "scripts/bun.mjs", args: ["scripts/layers.ts"] },
   {

@@ -25,7 +25,7 @@ export const ALONE = [
   "test/chaos/plain-run.long.ts",
   "test/chaos/short-run.long.ts",
   "test/e2e/noisy.long.ts",
-  "test/http/console/overview-sizes.long.ts",
+  "test/console/overview-sizes.long.ts",
 ];
 
 /** These use no port and no real time, so they may wait for a core as long as it takes. */

@@ -93,8 +93,8 @@ async function startNode(config: Config, parts: NodeParts): Promise<RunningNode>
 /** Loaded only where it is asked for: a server without it starts sooner. */
 async function openHttpPort(options: HttpPortOptions): Promise<HttpPort | undefined> {
   if (options.config.get("http-port") === 0) return undefined;
-  const { HttpPort } = await import("./http/http-port.ts");
-  return new HttpPort(options);
+  const { openConsolePort } = await import("./console/console-port.ts");
+  return openConsolePort(options);
 }
 
 /** `stop` is called once; who asks again later does not want to wait. What asks for it, besides signals. */

@@ -59,9 +59,9 @@ test(`no code file is longer than ${LINES_MAX} lines`, () => {
   expect(long).toEqual([]);
 });
 
-describe("outside src/base, src/config, src/main.ts and the browser's src/http/console/page", () => {
+describe("outside src/base, src/config, src/main.ts and the browser's src/console/page", () => {
   const inner = SOURCES.filter(
-    (name) => !/^src\/(base\/|config\/|http\/console\/page\/|main\.ts$)/.test(name),
+    (name) => !/^src\/(base\/|config\/|console\/page\/|main\.ts$)/.test(name),
   );
   const forbidden: [string, RegExp][] = [
     ["time", /\bnew Date\b|\bDate\.|\bperformance\.now\b|\bBun\.nanoseconds\b|\bprocess\.hrtime\b/],
@@ -144,10 +144,10 @@ test("every file in src is reached from src/main.ts or a test", () => {
 });
 
 test("the browser's code takes only types from the server's, and writes no markup", () => {
-  const browser = SOURCES.filter((name) => name.startsWith("src/http/console/page/"));
+  const browser = SOURCES.filter((name) => name.startsWith("src/console/page/"));
   const takesValues = (name: string) =>
     [...read(name).matchAll(/^import (?!type )[^;]*? from "(\.[^"]+)"/gm)].some(([, target]) =>
-      /^src\/http\/(?!console\/page\/)/.test(path.join(path.dirname(name), target!)),
+      /^src\/console\/(?!page\/)/.test(path.join(path.dirname(name), target!)),
     );
   expect(browser.length).toBeGreaterThan(5);
   expect(browser.filter(takesValues)).toEqual([]);

@@ -1,7 +1,7 @@
 /**
  * The HTTP port, for monitoring, probes and small scripts.
  *
- *     /console/                 the console, for browsers (console/web-console.ts)
+ *     /console/                 the console, for browsers (src/console)
  *     /metrics                  for Prometheus
  *     /cluster                  the topology as JSON
  *     /kv/<key>                 values (kv-interface.ts)
@@ -29,10 +29,6 @@ import {
   userOf,
 } from "./access.ts";
 import { clusterView } from "./cluster-view.ts";
-import type { ConsoleRoutes } from "./console/api/call.ts";
-import { watchCluster } from "./console/api/overview.ts";
-import { whyConsoleIsOff } from "./console/switch.ts";
-import type { WebConsole } from "./console/web-console.ts";
 import { decodeKey, serveKv } from "./kv-interface.ts";
 import { LOADING_TEXT, Metrics } from "./metrics/metrics.ts";
 import { GUARD_HEADERS, refuseOtherSite } from "./other-sites.ts";
@@ -40,6 +36,27 @@ import { whyNotReady } from "./readiness.ts";
 import { errorResponse, STOPPING, textResponse } from "./text-response.ts";
 import type { Caller } from "./wire/http-connection.ts";
 import { HttpListener } from "./wire/http-listener.ts";
+
+/** The HTTP port's decisions about one request. */
+export interface ConsoleGate {
+  readonly address: string;
+  readonly port: number;
+  isStopping(): boolean;
+  /** Returns the response for another machine or another site, which a console without a password does not serve. */
+  refuseStranger(): Response | undefined;
+  /** Returns the server and the caller's user, or the response that refuses the caller. */
+  admit(): Promise<{ server: Server; user: User } | Response>;
+}
+
+/** Serves everything below /console/. */
+export interface MountedConsole {
+  /** The text for a browser if the console is off; undefined if it is on. */
+  readonly whyOff: string | undefined;
+  /** Called when the port starts to serve `server`, in the place of `former`. */
+  watch(server: Server, former: Server | undefined): void;
+  /** `path` is the part after /console/, without a query. */
+  answer(path: string, request: Request, gate: ConsoleGate): Promise<Response>;
+}
 
 export interface HttpPortOptions {
   readonly config: Config;
@@ -49,8 +66,6 @@ export interface HttpPortOptions {
   readonly openFilesMax?: number;
   /** Needed for `http-tls yes`. */
   readonly tls?: TlsCredentials | undefined;
-  /** Further routes of the console, which only the playground has. */
-  readonly demoRoutes?: ConsoleRoutes | undefined;
   /** Called after a failed assertion. The process has to end then. */
   onFatal(error: Error): void;
 }
@@ -75,19 +90,18 @@ export class HttpPort {
   readonly #options: HttpPortOptions;
   readonly #listener: HttpListener;
   readonly #metrics: Metrics;
-  readonly #whyNoConsole: string | undefined;
+  readonly #console: MountedConsole;
   #server: Server | undefined = undefined;
-  #console: Promise<WebConsole> | undefined = undefined;
   #isStopping = false;
   /** Number of requests for values, and of the console, that have not finished. */
   #active = 0;
 
   /** Listens. Throws StartupError when an address cannot be used. */
-  constructor(options: HttpPortOptions) {
+  constructor(options: HttpPortOptions, mounted: MountedConsole) {
     this.#options = options;
     const { config, clock, logger, tls } = options;
     this.#metrics = new Metrics(tls);
-    this.#whyNoConsole = whyConsoleIsOff(config);
+    this.#console = mounted;
     const port = config.get("http-port");
     const own = config.get("http-bind");
     const bind = own.length === 0 ? config.get("bind") : own;
@@ -113,7 +127,7 @@ export class HttpPort {
 
   /** Starts to answer requests about the node, once it has recovered. */
   serve(server: Server): void {
-    if (this.#whyNoConsole === undefined) watchCluster(server.context, this.#server?.context);
+    if (this.#console.whyOff === undefined) this.#console.watch(server, this.#server);
     this.#server = server;
     server.admission.httpPort = this.#listener;
   }
@@ -183,7 +197,7 @@ export class HttpPort {
   }
 
   async #serveConsole(path: string, request: Request, caller: Caller): Promise<Response> {
-    if (this.#whyNoConsole !== undefined) return textResponse(404, this.#whyNoConsole);
+    if (this.#console.whyOff !== undefined) return textResponse(404, this.#console.whyOff);
     const { headers } = request;
     const admit = async () => {
       for (let wait = this.#waitForUsers(); wait !== undefined; wait = this.#waitForUsers())
@@ -197,14 +211,11 @@ export class HttpPort {
     };
     const refuse = () =>
       this.#server && refuseStranger(this.#server.context, headers, caller.address);
-    this.#console ??= import("./console/web-console.ts").then(
-      ({ WebConsole }) => new WebConsole(this.#options),
-    );
     this.#active++;
     try {
       const name = path.slice(CONSOLE_PREFIX.length).split("?", 1)[0]!;
       const gate = { ...caller, admit, refuseStranger: refuse, isStopping: () => this.#isStopping };
-      return await (await this.#console).answer(name, request, gate);
+      return await this.#console.answer(name, request, gate);
     } finally {
       this.#active--;
     }

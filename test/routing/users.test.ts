@@ -4,8 +4,8 @@ import { SystemClock } from "../../src/base/clock.ts";
 import { createLogger } from "../../src/base/logger.ts";
 import { clientSlotOf } from "../../src/base/slots/client-slot.ts";
 import { Config } from "../../src/config/config.ts";
+import { openConsolePort } from "../../src/console/console-port.ts";
 import { NO_LEASE } from "../../src/execution/access/users.ts";
-import { HttpPort } from "../../src/http/http-port.ts";
 import { RespClient } from "../../src/tools/client/resp-client.ts";
 import { until } from "../support/dkv-cluster.ts";
 import { freePort } from "../support/ports.ts";
@@ -219,7 +219,7 @@ describe.each([...KINDS])("links: %s", (kind) => {
   test("HTTP waits for the lease, then answers 503; the node is alive but not ready", async () => {
     const port = freePort();
     const argv = ["--http-port", `${port}`, "--bind", "127.0.0.1"];
-    const http = new HttpPort({
+    const http = openConsolePort({
       config: Config.load({ argv, environment: {} }),
       clock: new SystemClock(),
       logger: createLogger({ level: "nothing", file: "" }),

@@ -23,8 +23,8 @@ import {
   type ConsoleRoute,
   type ConsoleRoutes,
   requireRight,
-} from "../../http/console/api/call.ts";
-import type { DemoBounds, DemoState } from "../../http/console/api/demo-state.ts";
+} from "../../console/api/call.ts";
+import type { DemoBounds, DemoState } from "../../console/api/demo-state.ts";
 import { ReplySplitter } from "../../resp/reply-splitter.ts";
 import { encodeCommand } from "../../resp/request-encoder.ts";
 import type { LocalClient } from "../../server/local-client.ts";

@@ -4,7 +4,7 @@
  * A load writes each key once, with a value of its own. So a value that an earlier load left in the key does not count as found.
  */
 
-import type { DemoCount } from "../../http/console/api/demo-state.ts";
+import type { DemoCount } from "../../console/api/demo-state.ts";
 import type { ReplyValue } from "../../tools/client/reply-value.ts";
 
 const READS_PER_BATCH = 200;

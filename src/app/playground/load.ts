@@ -12,7 +12,7 @@ import type {
   DemoFailover,
   DemoLoadState,
   DemoTimeline,
-} from "../../http/console/api/demo-state.ts";
+} from "../../console/api/demo-state.ts";
 import { type DemoLink, demoKey, Ledger } from "./ledger.ts";
 
 /** Clients of all sets together. Each set has at least one. */

@@ -7,7 +7,8 @@ import * as path from "node:path";
 import { StartupError } from "../../base/errors.ts";
 import { createLogger } from "../../base/logger.ts";
 import { Config } from "../../config/config.ts";
-import { HttpPort, type HttpPortOptions } from "../../http/http-port.ts";
+import { type ConsolePortOptions, openConsolePort } from "../../console/console-port.ts";
+import type { HttpPort } from "../../http/http-port.ts";
 import { PLAYGROUND_HOST } from "./playground.ts";
 
 /** The default port is this far above the first node's, beyond the ports of all nodes. */
@@ -25,13 +26,13 @@ export interface HttpPlace {
 /** Returns undefined if the port is not exact and none is free. Throws StartupError if an exact port is taken. */
 export function openPage(
   { directory, port, isExact }: HttpPlace,
-  parts: Omit<HttpPortOptions, "config" | "logger">,
+  parts: Omit<ConsolePortOptions, "config" | "logger">,
 ): HttpPort | undefined {
   const logger = createLogger({ level: "notice", file: path.join(directory, "http.log") });
   for (let tried = 0; tried < PORTS_TRIED; tried++) {
     const argv = ["--bind", PLAYGROUND_HOST, "--http-port", `${port + tried}`];
     try {
-      return new HttpPort({ ...parts, logger, config: Config.load({ argv, environment: {} }) });
+      return openConsolePort({ ...parts, logger, config: Config.load({ argv, environment: {} }) });
     } catch (cause) {
       if (!(cause instanceof StartupError)) throw cause;
       if (!isExact) continue;

@@ -1,0 +1,205 @@
+/** The console's frame, slow log, clients and command line on real clusters, with TLS, and behind a proxy. `npm run test:console`. */
+import {
+  afterAll,
+  afterEach,
+  beforeAll,
+  describe,
+  expect,
+  setDefaultTimeout,
+  test,
+} from "bun:test";
+import type { ConsoleNode } from "../../src/console/api/answers.ts";
+import { Loading } from "../../src/execution/loading.ts";
+import { HttpServer } from "../http/http-server.ts";
+import { serverFlags, testCertificates } from "../support/certificates.ts";
+import { DkvCluster, until } from "../support/dkv-cluster.ts";
+import { askValue, RawConnection } from "../support/raw-connection.ts";
+import { StaticCluster } from "../support/static-cluster.ts";
+import {
+  ConsoleBrowser,
+  expectAccessible,
+  expectFitsNarrow,
+  HAS_CHROMIUM,
+  logIn,
+  openTab,
+  screenshot,
+} from "./browser.ts";
+import { ConsoleCalls, errorWith, openHttpPort } from "./calls.ts";
+import { replyTo } from "./tool-scenarios.ts";
+
+setDefaultTimeout(400_000);
+
+let browser: ConsoleBrowser;
+
+beforeAll(async () => {
+  if (HAS_CHROMIUM) browser = await ConsoleBrowser.launch();
+});
+afterEach(() => browser?.expectNoErrors());
+afterAll(() => browser?.close());
+
+test.skipIf(!HAS_CHROMIUM)(
+  "the page works with http-tls, and behind a proxy with a prefix",
+  async () => {
+    const tls = ["--http-tls", "yes", ...serverFlags(testCertificates().server)];
+    const server = await HttpServer.start("--requirepass", "pässword", ...tls);
+    const origin = `https://127.0.0.1:${server.httpPort}`;
+    const proxy = Bun.serve({
+      hostname: "127.0.0.1",
+      port: 0,
+      async fetch(request) {
+        const path = /^\/under\/here(\/.*)/.exec(new URL(request.url).pathname)?.[1];
+        if (path === undefined) return new Response("outside of the prefix", { status: 404 });
+        const { method, headers } = request;
+        const body = method === "POST" ? await request.arrayBuffer() : null;
+        const options = {
+          redirect: "manual",
+          decompress: false,
+          tls: { rejectUnauthorized: false },
+        } as const;
+        return await fetch(`${origin}${path}`, { method, headers, body, ...options });
+      },
+    });
+    try {
+      for (const url of [`${origin}/`, `${proxy.url}under/here/`]) {
+        const page = await browser.open(url);
+        await logIn(page, "", "pässword");
+        await openTab(page, "Command line");
+        await page.getByRole("button", { name: "Switch to the dark theme" }).click();
+        await page.reload();
+        expect(await replyTo(page, "PING")).toBe("PONG");
+        expect(await page.locator("html").getAttribute("data-theme")).toBe("dark");
+        await page.getByRole("button", { name: "Log out" }).click();
+        await page.reload();
+        await page.getByLabel("Password").waitFor();
+        await page.close();
+      }
+    } finally {
+      await proxy.stop(true);
+      await server.stop();
+    }
+  },
+);
+
+test.skipIf(!HAS_CHROMIUM)("the page says that its node recovers, loads and stops", async () => {
+  const cluster = await StaticCluster.start({ mode: "plain", sets: [1] });
+  const http = openHttpPort();
+  try {
+    const page = await browser.open(`http://127.0.0.1:${http.port}/console/#/keys`);
+    await page.getByText("The page continues when it is ready").waitFor();
+    await screenshot(page, "recovering");
+    const { server } = cluster.writer(0);
+    server.context.loading = new Loading(server.context.clock, 1);
+    http.serve(server);
+    const notice = page.getByText("This node is loading data");
+    await notice.waitFor();
+    await screenshot(page, "loading");
+    await expectAccessible(page);
+    server.context.loading = undefined;
+    await notice.waitFor({ state: "detached" });
+    await http.drain();
+    await page.getByText("This node is stopping").waitFor();
+    await screenshot(page, "stopping");
+    await page.close();
+  } finally {
+    http.stop();
+    await cluster.stop();
+  }
+});
+
+describe.skipIf(!HAS_CHROMIUM).each(["sharded", "plain"])("a %s cluster with a spare", (mode) => {
+  let cluster: DkvCluster;
+  let calls: ConsoleCalls;
+  let nodes: ConsoleNode[];
+  const processOf = ({ address }: ConsoleNode) =>
+    cluster.nodes.find(({ port }) => address.endsWith(`:${port}`))!;
+  const withRole = (role: string) => nodes.findLast((node) => node.role === role)!;
+
+  beforeAll(async () => {
+    const flags = ["--cluster-mode", mode, "--appendfsync", "no", "--slowlog-log-slower-than", "0"];
+    const patient = [
+      "--cluster-zookeeper-session-timeout",
+      "20000",
+      "--cluster-writer-timeout",
+      "20000",
+    ];
+    const shape = { sets: 1, nodesPerSet: 3, writeQuorum: 2, spares: 1 };
+    cluster = await DkvCluster.start({ ...shape, hasHttp: true, flags: [...flags, ...patient] });
+    calls = new ConsoleCalls(cluster.nodes[0]!.httpPort);
+    await until("all nodes are there and answer", async () => {
+      nodes = await calls.call("nodes");
+      const replies = await calls.call<unknown[]>("run-at", {
+        command: ["PING"],
+        nodeIds: nodes.map(({ id }) => id),
+      });
+      return (
+        nodes.map(({ role }) => role).join() === "writer,replica,replica,spare" &&
+        replies.every((reply) => reply === "PONG")
+      );
+    });
+  });
+  afterAll(() => cluster?.stop());
+
+  test("a restricted user has its rights at every node, and an operator hands over", async () => {
+    await calls.run(["ACL SETUSER watcher on >word +info +cluster|nodes"]);
+    const watcher = new ConsoleCalls(cluster.nodes[0]!.httpPort, "watcher:word");
+    for (const node of nodes)
+      expect(await watcher.run(["INFO server", "CLUSTER FAILOVER"], { nodeId: node.id })).toEqual([
+        expect.stringContaining(`tcp_port:${processOf(node).port}`),
+        errorWith("NOPERM"),
+      ]);
+    const { id } = withRole("replica");
+    await until(
+      "the handover begins",
+      async () => (await calls.run(["CLUSTER FAILOVER"], { nodeId: id }))[0] === "OK",
+    );
+    await until("the replica is the writer", async () => {
+      nodes = await calls.call("nodes");
+      return nodes.find(({ role }) => role === "writer")?.id === id;
+    });
+  });
+
+  test("the pages show all nodes, and say which one is silent", async () => {
+    const spare = withRole("spare");
+    const client = await RawConnection.open(processOf(spare).port);
+    await askValue(client, "CLIENT", "SETNAME", "at-the-spare");
+    await askValue(client, "CLIENT", "SETINFO", "lib-name", "ioredis");
+    const served = nodes.find((node) => node.role === "replica")!;
+    const page = await browser.open(
+      `http://127.0.0.1:${processOf(served).httpPort}/console/#/clients`,
+    );
+    const row = page.getByRole("row", { name: "at-the-spare" });
+    expect(await row.textContent()).toContain(spare.address);
+    await screenshot(page, `${mode}-clients`);
+    await row.getByRole("button").click();
+    await expectAccessible(page);
+    await page.getByRole("dialog").getByRole("button", { name: "Kill" }).click();
+    expect(await client.reply()).toBeUndefined();
+
+    await openTab(page, "Command line");
+    expect(await replyTo(page, "SET greeting hello")).toBe("OK");
+    await page.getByLabel("Node").selectOption(spare.id);
+    expect(await replyTo(page, "CONFIG GET port")).toContain(`${processOf(spare).port}`);
+    expect(await replyTo(page, "GET greeting")).toContain("is not the writer");
+    await screenshot(page, `${mode}-command-line`);
+    await expectAccessible(page);
+    await expectFitsNarrow(page);
+
+    processOf(spare).signal("SIGSTOP");
+    await openTab(page, "Slow log");
+    await page.getByRole("status").getByText(spare.address).waitFor();
+    processOf(spare).signal("SIGCONT");
+    await page.getByLabel("Filter").fill("greeting");
+    await page.getByRole("cell", { name: "SET greeting hello" }).first().waitFor();
+    await screenshot(page, `${mode}-slowlog`);
+    await expectAccessible(page);
+    await expectFitsNarrow(page);
+
+    await processOf(served).kill();
+    const banner = page.getByRole("alert").getByText("This node does not answer");
+    await banner.waitFor();
+    await screenshot(page, `${mode}-banner`);
+    processOf(served).launch();
+    await page.locator(".banner").waitFor({ state: "detached" });
+    await page.close();
+  });
+});
