@@ -519,6 +519,8 @@ export class SearchIndex {
   release(termsMax = FEW_TERMS_MAX): void {
     this.change(() => {
       const document = this.postings.first(exactRange(DEAD))!;
+      // Columns are filled for dead documents, too, and a range does not hide free numbers.
+      this.watcher?.noteDocument(document);
       const list = this.#trees.termLists.get(document);
       const keptBytes = startOfLastTerms(list, termsMax);
       if (keptBytes > 0) {

@@ -18,6 +18,7 @@ import {
   putHash,
   search,
   searchInUnit,
+  searchRows,
   sweepUntil,
 } from "../search-support.ts";
 
@@ -129,6 +130,29 @@ test("an expired document does not count before its key is removed, and its numb
   expect(await search(store, ["-@tags:{a}"])).toEqual([1, ["new"]]);
   expect(await onIndex(store, ({ root }) => root.numbersGiven)).toBe(2);
 });
+
+test.each(["deleted", "expired"])(
+  "%s documents stay out of a range after the sweep has freed their numbers",
+  async (how) => {
+    const count = async () => (await searchRows(store, ["@n:[0 600]", "LIMIT", "0", "0"])).total;
+    store.keepsExpired = true;
+    await fixture.run(() => {
+      for (let n = 0; n < 600; n++) putHash(store, `k${n}`, { n });
+    });
+    await fixture.run(() => {
+      for (let n = 0; n < 200; n++)
+        putHash(store, `k${n}`, how === "deleted" ? undefined : { n }, 1);
+    });
+    await onIndex(store, (index) => {
+      for (let document = 0; document < 200; document++) index.markDead(document);
+    });
+    expect(await count()).toBe(400);
+    while (indexesOf(store).cacheHost.isFilling) await store.nextTurn();
+    store.keepsExpired = false;
+    await sweepUntil(store, ({ root }) => root.deadCount === 0);
+    expect(await count()).toBe(400);
+  },
+);
 
 const MANY_WORDS = Array.from({ length: 1500 }, (_, at) => `w${at}`).join(" ");
 
