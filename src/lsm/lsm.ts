@@ -150,12 +150,29 @@ export class Lsm {
       outputOptions: (level, bytes, cuts) => this.#outputOptions(level, bytes, cuts),
       onError: (error) => this.#onError(error),
     });
+  }
+
+  /** Reads the directory synchronously, and changes no file before begin(). Throws CorruptionError or DiskError. */
+  static read(options: LsmOptions): Lsm {
+    return new Lsm(options);
+  }
+
+  /** Does read() and begin(), for tables without a log. */
+  static open(options: LsmOptions): Lsm {
+    const lsm = new Lsm(options);
+    lsm.begin();
+    return lsm;
+  }
+
+  /** Removes stray files and starts merges. REQUIRES: the log is known to follow the tables. */
+  begin(): void {
+    this.#tables.begin();
     this.#compactor.schedule();
   }
 
-  /** Reads the directory synchronously. Throws CorruptionError or DiskError. */
-  static open(options: LsmOptions): Lsm {
-    return new Lsm(options);
+  /** The error for a log that does not follow the tables, if the manifest has lost its last edit. */
+  get lostEdit(): Error | undefined {
+    return this.#tables.lostEdit;
   }
 
   /** Everything with a lower sequence is in tables. */
@@ -383,6 +400,8 @@ export class Lsm {
     assert(!this.#flushing, "one flush at a time");
     assert(sources.length > 0, "a flush has sources");
     const flushedSequence = this.#endOf(sources);
+    // Recovery flushes a log that is longer than memory. Stray files may have the ids of the new tables.
+    this.#tables.begin();
     const { state } = this.#tables;
     const release = this.#tables.retain(state.levels.flat());
     this.#flushing = true;

@@ -146,7 +146,7 @@ export async function openStore(options: OpeningOptions): Promise<OpenedStore> {
 
 function openTables(options: StoreOptions, seed: HashSeed): Lsm {
   const { fileSystem, directory, clock } = options;
-  return Lsm.open({
+  return Lsm.read({
     fileSystem,
     directory: `${directory}/tables`,
     executor: options.executor,
@@ -252,9 +252,11 @@ function recoveryTarget(
   { segments, lsm, replay }: RecoveryParts,
   replica: ReplicaLog | undefined,
   start: ReplicationStart | undefined,
-): Pick<RecoveryEffects, "beginSegment" | "replay"> {
+): Pick<RecoveryEffects, "beginSegment" | "replay" | "lostEdit" | "onAccepted"> {
+  const tables = { lostEdit: lsm.lostEdit, onAccepted: () => lsm.begin() };
   if (replica === undefined) {
     return {
+      ...tables,
       beginSegment: (segment, firstSequence) => segments.adopt(segment, firstSequence),
       replay: (segment, start, end, fields) => replay.frame({ segment, start, end, fields }),
     };
@@ -263,6 +265,7 @@ function recoveryTarget(
   let committed = start?.commitIndex ?? 0;
   let isFirst = true;
   return {
+    ...tables,
     beginSegment: (segment) => replica.onSegment(segment),
     replay: (segment, from, end, fields) => {
       // What tables show was committed, what a frame calls durable is so everywhere, and of what is deleted the next one

@@ -8,7 +8,7 @@ import { InlineExecutor } from "../../src/lsm/worker/storage-executor.ts";
 import { frameLengthAt, SEGMENT_HEADER_BYTES } from "../../src/wal/frame.ts";
 import { CrashStates, seededRandom } from "../support/crash-states.ts";
 import { SimulatedClock } from "../support/simulated-clock.ts";
-import { openStore } from "../support/store-parts.ts";
+import { openStore, partsOf } from "../support/store-parts.ts";
 import { type DiskImage, TracedFileSystem } from "../support/traced-file-system.ts";
 import { differences, digestOf, type Entry } from "./history.ts";
 import { DIRECTORY, StoreSession } from "./store-session.ts";
@@ -80,12 +80,9 @@ function framesOf(bytes: Uint8Array): number[] {
   }
 }
 
-/** Files whose names end so, with their contents as text that can be compared. */
-function filesOf(image: DiskImage, ending: RegExp): string[] {
-  return [...image]
-    .filter(([path]) => ending.test(path))
-    .map(([path, bytes]) => `${path} ${digestOf(bytes)}`)
-    .sort();
+/** All files, with their contents as text that can be compared. */
+function filesOf(image: DiskImage): string[] {
+  return [...image].map(([path, bytes]) => `${path} ${digestOf(bytes)}`).sort();
 }
 
 async function refusal(image: DiskImage): Promise<CorruptionError> {
@@ -95,8 +92,7 @@ async function refusal(image: DiskImage): Promise<CorruptionError> {
     (cause: Error) => cause,
   );
   expect(error).toBeInstanceOf(CorruptionError);
-  const kept = /\.(log|table)$|IDENTITY$/;
-  expect(filesOf(fileSystem.image(), kept)).toEqual(filesOf(image, kept));
+  expect(filesOf(fileSystem.image())).toEqual(filesOf(image));
   return error as CorruptionError;
 }
 
@@ -292,3 +288,36 @@ test("a segment that was begun behind frames that are lost is not gone on in", a
   }
   expect(segments).toBeGreaterThan(1);
 });
+
+test.each([
+  [1, "flush"],
+  [10, "flush"],
+  [10, "merge"],
+])(
+  "a start that misses the manifest's last edit changes no file (%d flushes, then a %s)",
+  async (rounds, last) => {
+    const { fileSystem, opened } = open(NOTHING);
+    const session = await opened;
+    const { lsm } = partsOf(session.store);
+    const put = (key: string) =>
+      session.run(() => [session.put(key, Buffer.alloc(VALUE_BYTES, key), 0)]);
+    for (let round = 0; round < rounds; round++) {
+      await lsm.compactAll();
+      for (let i = 0; i < KEYS; i++) await put(`key-${round}-${i}`);
+      await session.flush();
+    }
+    if (last === "merge") await lsm.compactAll();
+    await put("later");
+    while (session.acknowledged <= rounds * KEYS) await session.store.nextTurn();
+    await session.store.close();
+    const image = fileSystem.image();
+    const [path, bytes] = [...image].find(([name]) => name.includes("MANIFEST-"))!;
+    const zeroed = bytes.slice().fill(0, -20);
+    expect((await refusal(flipped(image, path, 8 * (bytes.length - 20)))).path).toBe(path);
+    for (const damaged of [zeroed, bytes.slice(0, -20)])
+      expect((await refusal(new Map(image).set(path, damaged))).path).toBe(path);
+    // A cut between two records leaves no trace in the manifest.
+    const snapshot = bytes.slice(0, 12 + Buffer.from(bytes).readUInt32LE(0));
+    await refusal(new Map(image).set(path, snapshot));
+  },
+);

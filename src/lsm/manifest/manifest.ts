@@ -8,6 +8,7 @@
  * The first record is a snapshot. A new manifest is written whole and synced, then CURRENT is replaced by
  * write, sync, rename, directory sync. A last record that is cut short or does not match its checksum, with
  * nothing after it, is a write that never finished: it is ignored. Anything else is corruption, by offset.
+ * Only the other files show if that record was once whole: then a table or log that the earlier state needs is gone.
  */
 import { xxh64 } from "../../base/bytes/checksum.ts";
 import type { File, FileSystem } from "../../base/disk/file-system.ts";
@@ -32,6 +33,8 @@ const EDIT_BYTES_MIN = '{"added":[],"removed":[]}'.length;
 /** A manifest may grow to this many times its snapshot, whatever its limit, or it would be rewritten at each edit. */
 const GROWTH_MIN = 4;
 const CURRENT_BYTES_MAX = 64;
+const LOST_EDIT =
+  "the last edit of the manifest is damaged, and the files that it replaced are gone";
 
 const encoder = new TextEncoder();
 const decoder = new TextDecoder("utf-8", { fatal: true });
@@ -57,6 +60,16 @@ export function encodeManifestRecord(edit: VersionEdit): Uint8Array {
 
 /** The state that the bytes of a manifest add up to. Throws CorruptionError. */
 export function decodeManifest(bytes: Uint8Array, path: string): VersionState {
+  return decodeRecords(bytes, path).state;
+}
+
+interface ManifestContent {
+  readonly state: VersionState;
+  /** Undefined unless the last record was ignored. The error to throw if files show that its edit was carried out. */
+  readonly lostEdit: CorruptionError | undefined;
+}
+
+function decodeRecords(bytes: Uint8Array, path: string): ManifestContent {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   let state: VersionState | undefined;
   let offset = 0;
@@ -73,7 +86,11 @@ export function decodeManifest(bytes: Uint8Array, path: string): VersionState {
   // The snapshot was synced before CURRENT named the file, so it cannot be a torn write.
   if (state === undefined)
     throw new CorruptionError("manifest has no snapshot", { path, offset: 0 });
-  return state;
+  const isWhole = offset === bytes.length;
+  return {
+    state,
+    lostEdit: isWhole ? undefined : new CorruptionError(LOST_EDIT, { path, offset }),
+  };
 }
 
 /** The record's payload; undefined for a torn last record. */
@@ -128,7 +145,7 @@ function readWhole(fileSystem: FileSystem, path: string): Uint8Array {
 export function readManifest(
   fileSystem: FileSystem,
   directory: string,
-): { id: number; state: VersionState } | undefined {
+): (ManifestContent & { id: number }) | undefined {
   const currentPath = `${directory}/${CURRENT}`;
   if (!fileSystem.exists(currentPath)) {
     // CURRENT is never removed: a manifest without it lost its directory, not a fresh start.
@@ -147,7 +164,7 @@ export function readManifest(
   if (!fileSystem.exists(path)) {
     throw new CorruptionError(`${match[0]}, which CURRENT names, is missing`, { path });
   }
-  return { id: Number(match[1]), state: decodeManifest(readWhole(fileSystem, path), path) };
+  return { id: Number(match[1]), ...decodeRecords(readWhole(fileSystem, path), path) };
 }
 
 /**

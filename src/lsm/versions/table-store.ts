@@ -57,7 +57,11 @@ export class TableStore {
   readonly memory: TableMemory;
   readonly #options: TableStoreOptions;
   readonly #files: OpenFiles;
-  readonly #manifest: Manifest;
+  /** See ManifestContent. */
+  readonly lostEdit: CorruptionError | undefined;
+  readonly #foundManifestId: number;
+  /** Undefined until begin(). */
+  #manifest: Manifest | undefined = undefined;
   #version: Version;
   #nextTableId: number;
   /** The last edit in the queue. */
@@ -71,7 +75,7 @@ export class TableStore {
   #isSyncQueued = false;
   #closed = false;
 
-  /** Opens the directory: reads the manifest, opens all tables, removes files that no version names. */
+  /** Reads the manifest and opens all tables. Changes no file. */
   constructor(options: TableStoreOptions) {
     this.#options = options;
     const { fileSystem, directory, tuning } = options;
@@ -87,13 +91,22 @@ export class TableStore {
     fileSystem.makeDirectory(directory);
     const found = readManifest(fileSystem, directory);
     const state = found?.state ?? EMPTY_STATE;
+    this.lostEdit = found?.lostEdit;
+    const isGone = ({ id }: TableMeta) => !fileSystem.exists(tablePath(directory, id));
+    if (this.lostEdit !== undefined && state.levels.flat().some(isGone)) throw this.lostEdit;
     const handles = new Map<number, TableHandle>();
     for (const table of state.levels.flat()) handles.set(table.id, this.#open(table));
     this.#version = new Version(state, handles);
     this.pace.tableBytes = this.#version.bytes;
     this.#nextTableId = state.nextTableId;
-    const oldId = found?.id ?? 0;
-    this.#manifest = this.#createManifest(oldId, state, handles);
+    this.#foundManifestId = found?.id ?? 0;
+  }
+
+  /** Starts a new manifest, and removes the files that no version names. Only the first call does anything. */
+  begin(): void {
+    if (this.#manifest !== undefined) return;
+    const { state, handles } = this.#version;
+    this.#manifest = this.#createManifest(this.#foundManifestId, state, handles);
     this.#removeStrays(handles, this.#manifest.id);
   }
 
@@ -107,7 +120,7 @@ export class TableStore {
 
   /** True if the start found no room for a manifest, and no edit has made one since. */
   get isManifestKept(): boolean {
-    return this.#manifest.isKept;
+    return this.#manifest?.isKept === true;
   }
 
   get failure(): Error | undefined {
@@ -165,7 +178,7 @@ export class TableStore {
   async close(): Promise<void> {
     await this.settled();
     this.#closed = true;
-    this.#manifest.close();
+    this.#manifest?.close();
     for (const handle of this.#version.handles.values()) handle.reader.close();
     for (const reader of this.#unused.splice(0)) reader.close();
     // A store that takes this one's place has a cache of its own.
@@ -194,6 +207,7 @@ export class TableStore {
       if (moved === undefined) openedBytes += plainBytesOf(handle.reader.properties);
       handles.set(table.id, handle);
     }
+    assert(this.#manifest !== undefined, "an edit before begin()");
     await this.#manifest.append(edit, state);
     this.#version = new Version(state, handles);
     this.pace.tableBytes = this.#version.bytes;

@@ -69,6 +69,10 @@ export interface RecoveryEffects {
   readonly durableIndex: number;
   /** As durableIndex: records before it are. */
   readonly durableSequence: number;
+  /** Thrown if the log begins after the tables end; undefined if the manifest cannot be the cause. */
+  readonly lostEdit?: Error | undefined;
+  /** Called once, when no damage can refuse the start any more, and before any frame or file goes. */
+  onAccepted?(): void;
   /** An arena of at least `bytes` for the next segment; may wait for a flush. */
   takeArena(bytes: number): Promise<Arena>;
   giveArena(arena: Arena): void;
@@ -142,6 +146,7 @@ class Recovery {
     const total = names.reduce((sum, name) => sum + this.#sizeOf(name), 0);
     // What is kept may be flushed before all is read, and tables must not outlive their log.
     fileSystem.syncDirectory(directory);
+    if (names.length === 0) this.#effects.onAccepted?.();
     let done = 0;
     for (let i = 0; i < names.length; i++) {
       const bytes = this.#sizeOf(names[i]!);
@@ -230,6 +235,7 @@ class Recovery {
         this.#last === undefined ? this.#firstMissing(arena, size, header) : this.#last.index + 1;
       this.#requireNotDurable({ path, missing }, { arena, end, size }, rest);
     }
+    this.#effects.onAccepted?.();
     this.#cut(segment, end, { size, isRight, rest });
     return false;
   }
@@ -294,6 +300,9 @@ class Recovery {
       const length = frameLengthAt(arena, offset, size);
       if (length === 0) return offset;
       const fields = readFrame(arena, offset);
+      const { lostEdit } = this.#effects;
+      if (lostEdit !== undefined && this.#last === undefined && !this.#followsTables(fields))
+        throw lostEdit;
       const chains =
         this.#last === undefined
           ? fields.index === firstIndex && this.#followsTables(fields)
