@@ -47,9 +47,10 @@ import { PagesAhead } from "./types/collections/pages-ahead.ts";
 import { contentOf } from "./types/collections/root.ts";
 import { JsonDocument } from "./types/json/document.ts";
 import { Series } from "./types/series/series.ts";
-import { Stream, type StreamHost } from "./types/streams/stream.ts";
+import { Stream } from "./types/streams/stream.ts";
 import { Strings } from "./types/strings/strings.ts";
 import { Values } from "./types/strings/values.ts";
+import type { TreeHost } from "./types/trees/page-sweeps.ts";
 import { UnitWaits } from "./unit-waits.ts";
 import { Boundary } from "./units/boundary.ts";
 import type { Hold } from "./units/hold.ts";
@@ -180,7 +181,7 @@ export class Store {
     });
     this.filter = new BloomFilter(this.#records, this);
     this.pagesAhead = new PagesAhead(parts.memtable);
-    const host: StreamHost = {
+    const host: TreeHost = {
       found: this.found,
       findAny: () => this.findAny(),
       runAside: (space, key, action) => this.housekeeping.runAside(space, key, action),

@@ -6,7 +6,7 @@ import { expect, test } from "bun:test";
 import { InlineExecutor } from "../../src/lsm/worker/storage-executor.ts";
 import { checkIndexes } from "../../src/search/index/check-indexes.ts";
 import type { Store } from "../../src/store/store.ts";
-import { FILLED } from "../../src/store/types/streams/index-root.ts";
+import { FILLED } from "../../src/store/types/trees/index-root.ts";
 import { type PlainDocument, randomDocument } from "../model/search-queries.ts";
 import { createIndex, putHash, search, sweepUntil } from "../search/search-support.ts";
 import { SimRandom } from "../sim/random.ts";

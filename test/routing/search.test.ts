@@ -3,7 +3,7 @@
 import { afterAll, beforeAll, expect, setDefaultTimeout, spyOn, test } from "bun:test";
 import { SLOT_COUNT } from "../../src/base/slots/slot.ts";
 import { indexesOf } from "../../src/search/index/indexes.ts";
-import { FILLED } from "../../src/store/types/streams/index-root.ts";
+import { FILLED } from "../../src/store/types/trees/index-root.ts";
 import { SearchModel } from "../model/search-model.ts";
 import { sweepUntil } from "../search/search-support.ts";
 import { until } from "../support/dkv-cluster.ts";

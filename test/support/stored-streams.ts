@@ -1,8 +1,8 @@
 /** Streams as tests of the store write and read them, and an audit of their pages. */
 import { deepStrictEqual } from "node:assert";
-import { countBelow } from "../../src/store/types/streams/item-tree.ts";
 import { LEAST_ID, MS, StreamId } from "../../src/store/types/streams/keys.ts";
 import type { Stream } from "../../src/store/types/streams/stream.ts";
+import { countBelow } from "../../src/store/types/trees/item-tree.ts";
 
 const NAME = Buffer.from("name");
 

@@ -7,7 +7,7 @@ import { indexesOf } from "../../search/index/indexes.ts";
 import type { IndexFailure } from "../../search/index/search-index.ts";
 import { positionsOf } from "../../store/keyspace/scan.ts";
 import type { Store } from "../../store/store.ts";
-import { FILLED } from "../../store/types/streams/index-root.ts";
+import { FILLED } from "../../store/types/trees/index-root.ts";
 import { decodeMessage, encodeMessage, isAnsweredHere } from "../shared/set-questions.ts";
 import { cursorCountsOf } from "./cursors.ts";
 import { UNKNOWN_INDEX } from "./definitions.ts";

@@ -10,7 +10,7 @@ import type { Databases } from "../../store/keyspace/databases.ts";
 import type { Keyspace } from "../../store/keyspace/keyspace.ts";
 import { NO_BYTES, PageContent } from "../../store/types/collections/page.ts";
 import { parsePath } from "../../store/types/json/path.ts";
-import { FILLED } from "../../store/types/streams/index-root.ts";
+import { FILLED } from "../../store/types/trees/index-root.ts";
 import type { IndexHook } from "../../store/units/index-hook.ts";
 import { coversKey } from "./catalog.ts";
 import {

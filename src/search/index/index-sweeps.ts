@@ -13,7 +13,7 @@ import { SLOT_COUNT } from "../../base/slots/slot.ts";
 import { SLOT_POSITIONS } from "../../lsm/keys/order-key.ts";
 import type { Keyspace } from "../../store/keyspace/keyspace.ts";
 import type { SlotMoves } from "../../store/log/slot-moves.ts";
-import { FILLED } from "../../store/types/streams/index-root.ts";
+import { FILLED } from "../../store/types/trees/index-root.ts";
 import type { Boundary } from "../../store/units/boundary.ts";
 import { SUSPENDED } from "../../store/units/interrupt.ts";
 import { coversKey } from "./catalog.ts";

@@ -1,5 +1,5 @@
 /**
- * The trees of an index (streams/item-tree.ts). Numbers are big-endian.
+ * The trees of an index (trees/item-tree.ts). Numbers are big-endian.
  *
  *   tree               key of an item                              value
  *   names              slot (2), shortened key                     number of the document (4)
@@ -20,10 +20,10 @@
  */
 
 import { copyBytes } from "../../base/bytes/bytes.ts";
-import type { ItemPage } from "../../store/types/streams/item-page.ts";
-import { ItemTree } from "../../store/types/streams/item-tree.ts";
-import { TreeKey } from "../../store/types/streams/keys.ts";
-import type { StreamPages } from "../../store/types/streams/stream-pages.ts";
+import type { ItemPage } from "../../store/types/trees/item-page.ts";
+import { ItemTree } from "../../store/types/trees/item-tree.ts";
+import { TreeKey } from "../../store/types/trees/tree-key.ts";
+import type { TreePages } from "../../store/types/trees/tree-pages.ts";
 import { noteWork, Work } from "../shared/long-turns.ts";
 import {
   isInRange,
@@ -143,7 +143,7 @@ export interface PostingRun {
 class IndexTree {
   readonly items: ItemTree;
 
-  constructor(pages: StreamPages, leafBytes?: number) {
+  constructor(pages: TreePages, leafBytes?: number) {
     this.items = new ItemTree(pages, false, leafBytes);
   }
 }
@@ -251,7 +251,7 @@ export class LengthTree extends IndexTree {
 export class PostingTree extends IndexTree {
   readonly #onChange: (term: string, document: number) => void;
 
-  constructor(pages: StreamPages, onChange: (term: string, document: number) => void) {
+  constructor(pages: TreePages, onChange: (term: string, document: number) => void) {
     super(pages, POSTING_LEAF_BYTES);
     this.#onChange = onChange;
   }
@@ -475,7 +475,7 @@ export class PostingTree extends IndexTree {
 
 /** The trees of one index, with the copies of their pages. */
 export class IndexTrees {
-  readonly pages: StreamPages;
+  readonly pages: TreePages;
   readonly names: NameTree;
   readonly heads: TextTree;
   readonly termLists: TextTree;
@@ -484,7 +484,7 @@ export class IndexTrees {
   /** In the order of the root's tops. */
   readonly all: readonly { top: number }[];
 
-  constructor(pages: StreamPages, onPosting: (term: string, document: number) => void) {
+  constructor(pages: TreePages, onPosting: (term: string, document: number) => void) {
     this.pages = pages;
     this.names = new NameTree(pages);
     this.heads = new TextTree(pages);

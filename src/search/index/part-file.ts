@@ -10,7 +10,7 @@ import { RecordView } from "../../lsm/keys/order-key.ts";
 import type { Records } from "../../store/records/records.ts";
 import { NO_BYTES, PageContent } from "../../store/types/collections/page.ts";
 import { decodeRoot, encodeRoot, newRoot } from "../../store/types/collections/root.ts";
-import { viewOf } from "../../store/types/streams/keys.ts";
+import { viewOf } from "../../store/types/trees/tree-key.ts";
 import type { VectorParts } from "../vectors/field-parts.ts";
 
 /** A patch compares so many bytes at the start of a part word by word. */

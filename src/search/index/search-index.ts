@@ -17,8 +17,8 @@ import type { SlotMoves } from "../../store/log/slot-moves.ts";
 import type { Records } from "../../store/records/records.ts";
 import { PageContent } from "../../store/types/collections/page.ts";
 import { contentOf } from "../../store/types/collections/root.ts";
-import { IndexRoot } from "../../store/types/streams/index-root.ts";
-import { StreamPages } from "../../store/types/streams/stream-pages.ts";
+import { IndexRoot } from "../../store/types/trees/index-root.ts";
+import { TreePages } from "../../store/types/trees/tree-pages.ts";
 import type { CacheHost } from "../shared/cache-host.ts";
 import { VectorField } from "../vectors/vector-field.ts";
 import type { IndexDefinition, IndexField } from "./catalog.ts";
@@ -173,7 +173,7 @@ export class SearchIndex {
   #makeTrees(): IndexTrees {
     const [oldest] = this.#opened;
     if (this.#opened.add(this).size > OPENED_MAX) oldest!.close();
-    this.#openTrees = new IndexTrees(new StreamPages(this.#records, this.root), (term, document) =>
+    this.#openTrees = new IndexTrees(new TreePages(this.#records, this.root), (term, document) =>
       this.watcher?.notePosting(term, document),
     );
     return this.#openTrees;

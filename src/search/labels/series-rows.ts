@@ -15,7 +15,7 @@ import {
 } from "../../store/types/series/range-reader.ts";
 import { SeriesRules } from "../../store/types/series/rules.ts";
 import type { Sample, Series } from "../../store/types/series/series.ts";
-import { viewOf } from "../../store/types/streams/keys.ts";
+import { viewOf } from "../../store/types/trees/tree-key.ts";
 import { indexesOf } from "../index/indexes.ts";
 import type { QueryMemory } from "../query/query-memory.ts";
 import type { Candidate, LabelFilter } from "./label-filter.ts";

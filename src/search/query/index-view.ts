@@ -8,7 +8,7 @@
 import { newSpareList } from "../../base/memory/slab-pool.ts";
 import { hasSlot, type SlotRange } from "../../base/slots/slot-ranges.ts";
 import type { Steps } from "../../store/jobs/job.ts";
-import { FILLED } from "../../store/types/streams/index-root.ts";
+import { FILLED } from "../../store/types/trees/index-root.ts";
 import { DocumentSet, SetBuilder } from "../caches/document-set.ts";
 import { IndexCaches } from "../caches/index-caches.ts";
 import type { Postings, TermEntry } from "../caches/term-cache.ts";

@@ -19,7 +19,7 @@ import {
   REFERENCE_LINKS,
   TREE_REFERENCE_BYTES,
 } from "../types/json/stored-form.ts";
-import type { ItemPage } from "../types/streams/item-page.ts";
+import type { ItemPage } from "../types/trees/item-page.ts";
 import { StreamTally } from "./check-stream.ts";
 
 const SPACE = 0x20;

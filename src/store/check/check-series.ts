@@ -12,8 +12,8 @@ import {
 } from "../../base/record/series-shape.ts";
 import { isSoundRun, RUN_KEY_BYTES, RUN_SAMPLES_MAX, Samples } from "../types/series/runs.ts";
 import { SeriesRoot } from "../types/series/series-root.ts";
-import type { ItemPage } from "../types/streams/item-page.ts";
-import { CHILD_BYTES, countBelow } from "../types/streams/item-tree.ts";
+import type { ItemPage } from "../types/trees/item-page.ts";
+import { CHILD_BYTES, countBelow } from "../types/trees/item-tree.ts";
 import { StreamTally } from "./check-stream.ts";
 
 interface Leaf {

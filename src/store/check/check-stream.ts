@@ -4,10 +4,10 @@ import { RecordType } from "../../base/record/record.ts";
 import { ORDERED_BASE } from "../types/collections/ordered-pages.ts";
 import { PageContent } from "../types/collections/page.ts";
 import { ROOT_CONTENT_OFFSET } from "../types/collections/root.ts";
-import { IndexRoot } from "../types/streams/index-root.ts";
-import { ItemPage, isItemPage, LINK_BYTES } from "../types/streams/item-page.ts";
-import { viewOf } from "../types/streams/keys.ts";
 import { StreamRoot, TAIL_OFFSET } from "../types/streams/stream-root.ts";
+import { IndexRoot } from "../types/trees/index-root.ts";
+import { ItemPage, isItemPage, LINK_BYTES } from "../types/trees/item-page.ts";
+import { viewOf } from "../types/trees/tree-key.ts";
 
 const root = new StreamRoot();
 const page = new ItemPage();

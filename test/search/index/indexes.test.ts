@@ -8,7 +8,7 @@ import { indexesOf } from "../../../src/search/index/indexes.ts";
 import type { SearchIndex } from "../../../src/search/index/search-index.ts";
 import { exactRange, TermKind, termOf } from "../../../src/search/index/terms.ts";
 import type { Store } from "../../../src/store/store.ts";
-import { FILLED } from "../../../src/store/types/streams/index-root.ts";
+import { FILLED } from "../../../src/store/types/trees/index-root.ts";
 import { SimRandom } from "../../sim/random.ts";
 import { MOVE, Mover } from "../../store/slot-mover.ts";
 import { StoreFixture } from "../../store/store-support.ts";

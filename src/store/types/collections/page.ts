@@ -58,7 +58,7 @@ export const PageContent = {
   NODE: 6,
   JSON: 7,
   BLOOM: 8,
-  /** These two are only in the system database (streams/index-root.ts, search/index/part-file.ts). */
+  /** These two are only in the system database (trees/index-root.ts, search/index/part-file.ts). */
   INDEX: 9,
   PARTS: 10,
   SERIES: 11,

@@ -5,38 +5,37 @@
  *
  * No other key may be selected in between. Each change writes the key's own record: WATCH, key events and jobs go by that.
  */
+
 import { copyBytes } from "../../../base/bytes/bytes.ts";
 import { JsonText, TEXT_BYTES_MAX } from "../../../base/json/json-text.ts";
 import { MODULES_FORMAT } from "../../../base/record/formats.ts";
 import { RecordType } from "../../../base/record/record.ts";
 import { CommandError, Refusal } from "../../../base/reply-errors.ts";
 import { atOnce, type Steps } from "../../jobs/job.ts";
-import { optionalParts } from "../../records/long-keys.ts";
 import { NOT_PATCHED } from "../../records/patches.ts";
 import type { Records } from "../../records/records.ts";
 import { wrongTypeOf } from "../collections/collection.ts";
-import { KeySweeps } from "../collections/key-sweeps.ts";
+import type { KeySweeps } from "../collections/key-sweeps.ts";
 import { PageContent } from "../collections/page.ts";
 import { contentOf } from "../collections/root.ts";
-import { viewOf } from "../streams/keys.ts";
-import type { StreamHost } from "../streams/stream.ts";
-import { StreamPages } from "../streams/stream-pages.ts";
+import { pageSweeps, SWEEP_PAGES, type TreeHost } from "../trees/page-sweeps.ts";
+import { viewOf } from "../trees/tree-key.ts";
+import { TreePages } from "../trees/tree-pages.ts";
 import { isFinished, type JsonChange, JsonEditor, type JsonRoute } from "./editor.ts";
 import { JsonReader } from "./reader.ts";
 import { DOCUMENT_ROOT_BYTES, DocumentRoot, JsonTree, type JsonValue } from "./stored-form.ts";
 import { ValueTrees } from "./value-trees.ts";
 
-/** Pages that a command frees, beside as many as it has created; and pages that a turn of the background work frees. */
+/** Pages that a command frees, beside as many as it has created. */
 const COMMAND_PAGES = 8;
-const SWEEP_PAGES = 128;
 /** A large document becomes a small one again at this length. Tuning, not format. */
 const SHRUNK_BYTES = TEXT_BYTES_MAX / 2;
 
 export class JsonDocument {
   readonly #records: Records;
-  readonly #host: StreamHost;
+  readonly #host: TreeHost;
   readonly #root = new DocumentRoot();
-  readonly #pages: StreamPages;
+  readonly #pages: TreePages;
   readonly #sweeps: KeySweeps;
   /** The value of a small document's record. */
   readonly #packed = Buffer.alloc(1 + TEXT_BYTES_MAX, PageContent.JSON);
@@ -54,11 +53,16 @@ export class JsonDocument {
   #isChanged = false;
   #partsStamp = 0;
 
-  constructor(records: Records, host: StreamHost) {
+  constructor(records: Records, host: TreeHost) {
     this.#records = records;
     this.#host = host;
-    this.#pages = new StreamPages(records, this.#root);
-    this.#sweeps = new KeySweeps(records, host.runAside, (version) => this.#sweep(version));
+    this.#pages = new TreePages(records, this.#root);
+    this.#sweeps = pageSweeps(records, host, {
+      root: this.#root,
+      pages: this.#pages,
+      tryOpen: () => this.tryOpen() && this.value instanceof JsonTree,
+      save: () => this.#saveLarge(this.value as JsonTree),
+    });
     this.trees = new ValueTrees(this.#pages);
     this.editor = new JsonEditor(this.trees);
   }
@@ -237,26 +241,8 @@ export class JsonDocument {
 
   #flush(value: JsonTree): void {
     const pages = this.#pages;
-    if (pages.hasDropped || pages.createdCount > 0)
-      pages.collect(this.#optionalCount(COMMAND_PAGES) + pages.createdCount);
+    if (pages.hasDropped || pages.createdCount > 0) pages.collectShare(COMMAND_PAGES);
     pages.flush();
     this.#root.encode(value);
-  }
-
-  #optionalCount(wanted: number): number {
-    const { query, unitBytesMax } = this.#records;
-    return optionalParts(wanted, query.keyEnd - query.keyStart, unitBytesMax);
-  }
-
-  /** One step of KeySweeps: frees some pages of the garbage. */
-  #sweep(version: number): boolean {
-    const root = this.#root;
-    this.tryOpen();
-    if (!(this.value instanceof JsonTree) || root.garbage === 0 || root.version !== version)
-      return false;
-    this.#pages.collect(this.#optionalCount(SWEEP_PAGES));
-    this.#pages.createdCount = 0;
-    this.#saveLarge(this.value);
-    return root.garbage !== 0;
   }
 }

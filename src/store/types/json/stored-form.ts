@@ -16,7 +16,7 @@
  *     76     6  bytes of the pages in use
  *     84    25  the reference to the document's value
  *
- * Pages, trees and free pages are those of streams (streams/item-page.ts, item-tree.ts, stream-pages.ts). A value is either text of
+ * Pages, trees and free pages are those of streams (trees/item-page.ts, item-tree.ts, tree-pages.ts). A value is either text of
  * up to 4,096 bytes, or a tree. Text refers to nothing, so the parent of a tree is a tree. A tree may be short, but never empty.
  *
  *   tree of         key of an item                                  value of an item
@@ -39,8 +39,8 @@ import { copyBytes, putWord, uint48At, wordAt } from "../../../base/bytes/bytes.
 import { countOfText, JsonKind, type JsonText } from "../../../base/json/json-text.ts";
 import { PageContent } from "../collections/page.ts";
 import { ROOT_CONTENT_OFFSET } from "../collections/root.ts";
-import { viewOf } from "../streams/keys.ts";
-import type { PagesRoot } from "../streams/stream-pages.ts";
+import { viewOf } from "../trees/tree-key.ts";
+import type { PagesRoot } from "../trees/tree-pages.ts";
 
 export const REFERENCE_LINKS = 3;
 export const LONG_NAME_LINK = 2;

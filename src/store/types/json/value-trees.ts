@@ -17,10 +17,10 @@ import {
   splice,
   TEXT_BYTES_MAX,
 } from "../../../base/json/json-text.ts";
-import { type ItemPage, LINK_BYTES } from "../streams/item-page.ts";
-import { ItemTree } from "../streams/item-tree.ts";
-import { TreeKey } from "../streams/keys.ts";
-import type { StreamPages } from "../streams/stream-pages.ts";
+import { type ItemPage, LINK_BYTES } from "../trees/item-page.ts";
+import { ItemTree } from "../trees/item-tree.ts";
+import { TreeKey } from "../trees/tree-key.ts";
+import type { TreePages } from "../trees/tree-pages.ts";
 import {
   ENTRY_NAME_BYTES_MAX,
   JsonTree,
@@ -116,12 +116,12 @@ export interface ChildBatch {
 }
 
 export class ValueTrees {
-  readonly #pages: StreamPages;
+  readonly #pages: TreePages;
   readonly #byRank: ItemTree;
   readonly #byPlace: ItemTree;
   readonly #names: ItemTree;
 
-  constructor(pages: StreamPages) {
+  constructor(pages: TreePages) {
     this.#pages = pages;
     this.#byRank = new ItemTree(pages, true);
     this.#byPlace = new ItemTree(pages, false);

@@ -6,7 +6,7 @@ import { MODULES_FORMAT } from "../../../base/record/formats.ts";
 import type { Job, Outlet, Steps } from "../../jobs/job.ts";
 import { StagedParts } from "../../jobs/staged-parts.ts";
 import { optionalParts } from "../../records/long-keys.ts";
-import { PAGE_BYTES } from "../streams/item-tree.ts";
+import { PAGE_BYTES } from "../trees/item-tree.ts";
 import type { JsonDocument } from "./document.ts";
 import { PartsBuilder } from "./parts-builder.ts";
 import { readerInJob, type TextSink } from "./reader.ts";

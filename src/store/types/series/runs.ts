@@ -15,9 +15,9 @@
  * Hot: allocates nothing once the arrays have grown.
  */
 import { readVarint, varintEnd, writeVarint } from "../../../base/bytes/varint.ts";
-import type { ItemPage } from "../streams/item-page.ts";
-import { weightAt } from "../streams/item-tree.ts";
-import { TreeKey, viewOf } from "../streams/keys.ts";
+import type { ItemPage } from "../trees/item-page.ts";
+import { weightAt } from "../trees/item-tree.ts";
+import { TreeKey, viewOf } from "../trees/tree-key.ts";
 
 export const RUN_SAMPLES_MAX = 64;
 const DOUBLE_BYTES = 8;

@@ -41,8 +41,8 @@ import {
 } from "../../../base/record/series-shape.ts";
 import { PageContent } from "../collections/page.ts";
 import { ROOT_CONTENT_OFFSET } from "../collections/root.ts";
-import { viewOf } from "../streams/keys.ts";
-import type { PagesRoot } from "../streams/stream-pages.ts";
+import { viewOf } from "../trees/tree-key.ts";
+import type { PagesRoot } from "../trees/tree-pages.ts";
 import { Bucket } from "./bucket.ts";
 import type { Samples } from "./runs.ts";
 

@@ -15,22 +15,20 @@ import {
   SAMPLE_TIME_MAX,
   type SeriesShape,
 } from "../../../base/record/series-shape.ts";
-import { optionalParts } from "../../records/long-keys.ts";
 import type { Records } from "../../records/records.ts";
 import { wrongTypeOf } from "../collections/collection.ts";
-import { KeySweeps } from "../collections/key-sweeps.ts";
+import type { KeySweeps } from "../collections/key-sweeps.ts";
 import { PageContent } from "../collections/page.ts";
 import { contentOf } from "../collections/root.ts";
-import type { StreamHost } from "../streams/stream.ts";
-import { StreamPages } from "../streams/stream-pages.ts";
+import { pageSweeps, type TreeHost } from "../trees/page-sweeps.ts";
+import { TreePages } from "../trees/tree-pages.ts";
 import { Bucket } from "./bucket.ts";
 import { Samples } from "./runs.ts";
 import { SeriesRoot } from "./series-root.ts";
 import { StoredSamples } from "./stored-samples.ts";
 
-/** Pages that a command frees, beside as many as it has created; and pages that a turn of the background work frees. */
+/** Pages that a command frees, beside as many as it has created. */
 const COMMAND_PAGES = 8;
-const SWEEP_PAGES = 128;
 
 export interface Sample {
   readonly time: number;
@@ -56,10 +54,10 @@ const merged = (policy: DuplicatePolicy, old: number, value: number): number => 
 
 export class Series {
   readonly #records: Records;
-  readonly #host: StreamHost;
+  readonly #host: TreeHost;
   readonly #sweeps: KeySweeps;
   readonly root = new SeriesRoot();
-  readonly pages: StreamPages;
+  readonly pages: TreePages;
   readonly samples: StoredSamples;
   /** A key that does not exist is shown as an empty series. It needs reshape() before any other change. */
   exists = false;
@@ -72,11 +70,11 @@ export class Series {
   /** Where the memtable has the root. */
   #position = 0;
 
-  constructor(records: Records, host: StreamHost) {
+  constructor(records: Records, host: TreeHost) {
     this.#records = records;
     this.#host = host;
-    this.#sweeps = new KeySweeps(records, host.runAside, (version) => this.#sweep(version));
-    this.pages = new StreamPages(records, this.root);
+    this.#sweeps = pageSweeps(records, host, this);
+    this.pages = new TreePages(records, this.root);
     this.samples = new StoredSamples(this.root, this.pages);
   }
 
@@ -232,27 +230,9 @@ export class Series {
 
   #flush(): void {
     const { root, pages } = this;
-    if (pages.hasDropped || pages.createdCount > 0) this.#collect(COMMAND_PAGES);
+    if (pages.hasDropped || pages.createdCount > 0) pages.collectShare(COMMAND_PAGES);
     root.top = this.samples.tree.top;
     pages.flush();
     root.encode();
-  }
-
-  #collect(wanted: number): void {
-    const { pages } = this;
-    const { query, unitBytesMax } = this.#records;
-    pages.collect(
-      optionalParts(wanted, query.keyEnd - query.keyStart, unitBytesMax) + pages.createdCount,
-    );
-    pages.createdCount = 0;
-  }
-
-  /** One step of KeySweeps: frees some pages of the garbage. */
-  #sweep(version: number): boolean {
-    this.tryOpen();
-    if (this.root.garbage === 0 || this.root.version !== version) return false;
-    this.#collect(SWEEP_PAGES);
-    this.save();
-    return this.root.garbage !== 0;
   }
 }

@@ -6,8 +6,8 @@
  * Hot: allocates nothing.
  */
 import { copyBytes } from "../../../base/bytes/bytes.ts";
-import { ItemTree } from "../streams/item-tree.ts";
-import type { StreamPages } from "../streams/stream-pages.ts";
+import { ItemTree } from "../trees/item-tree.ts";
+import type { TreePages } from "../trees/tree-pages.ts";
 import { decodeRun, encodedRun, encodeRun, RUN_SAMPLES_MAX, RunKey, Samples } from "./runs.ts";
 import type { SeriesRoot } from "./series-root.ts";
 
@@ -21,7 +21,7 @@ export class StoredSamples {
   readonly #root: SeriesRoot;
   readonly tree: ItemTree;
 
-  constructor(root: SeriesRoot, pages: StreamPages) {
+  constructor(root: SeriesRoot, pages: TreePages) {
     this.#root = root;
     this.tree = new ItemTree(pages, true, LEAF_BYTES, true);
   }

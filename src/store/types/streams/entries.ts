@@ -11,10 +11,10 @@
 import { copyFewBytes } from "../../../base/bytes/bytes.ts";
 import { readVarint, varintBytes, varintEnd, writeVarint } from "../../../base/bytes/varint.ts";
 import { allocatePassing } from "../../../base/memory/passing-buffer.ts";
-import { type ItemPage, ItemPageKind, LINK_BYTES } from "./item-page.ts";
-import { ItemTree, PAGE_BYTES } from "./item-tree.ts";
+import { type ItemPage, ItemPageKind, LINK_BYTES } from "../trees/item-page.ts";
+import { ItemTree, PAGE_BYTES } from "../trees/item-tree.ts";
+import type { TreePages } from "../trees/tree-pages.ts";
 import { ID_BYTES, LEAST_ID, StreamId } from "./keys.ts";
-import type { StreamPages } from "./stream-pages.ts";
 import { type StreamRoot, TAIL_OFFSET } from "./stream-root.ts";
 
 /** Longest body within a leaf, and longest piece of a chain. Tuning, not format. */
@@ -64,7 +64,7 @@ const bytesInNode = ({ starts, ends, count }: EntryStrings, first: number): numb
 export class StreamEntries {
   readonly #root: StreamRoot;
   readonly #tail: ItemPage;
-  readonly #pages: StreamPages;
+  readonly #pages: TreePages;
   readonly tree: ItemTree;
   /** The position within the tail, or IN_TREE. */
   #tailIndex = IN_TREE;
@@ -75,7 +75,7 @@ export class StreamEntries {
   from = 0;
   to = 0;
 
-  constructor(root: StreamRoot, pages: StreamPages) {
+  constructor(root: StreamRoot, pages: TreePages) {
     this.#root = root;
     this.#tail = root.tail;
     this.#pages = pages;

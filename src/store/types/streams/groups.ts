@@ -18,9 +18,9 @@
 import { assert } from "../../../base/assert.ts";
 import { copyFewBytes } from "../../../base/bytes/bytes.ts";
 import { RELEASED_FORMAT } from "../../../base/record/formats.ts";
-import { ItemTree } from "./item-tree.ts";
+import { ItemTree } from "../trees/item-tree.ts";
+import type { TreePages } from "../trees/tree-pages.ts";
 import { NameKey, StreamId } from "./keys.ts";
-import type { StreamPages } from "./stream-pages.ts";
 import type { StreamRoot } from "./stream-root.ts";
 
 /** A group's entriesRead or lag if deletions or XGROUP SETID have made it unknown. */
@@ -57,7 +57,7 @@ abstract class NamedItems {
   readonly tree: ItemTree;
   readonly name = new NameKey();
 
-  constructor(pages: StreamPages) {
+  constructor(pages: TreePages) {
     this.tree = new ItemTree(pages, false);
   }
 
@@ -105,7 +105,7 @@ export class StreamConsumer extends NamedItems {
   /** When it last got entries, or NEVER. */
   activeMs = NEVER;
 
-  constructor(pages: StreamPages) {
+  constructor(pages: TreePages) {
     super(pages);
     this.ids = new ItemTree(pages, false);
   }
@@ -159,7 +159,7 @@ export class PendingEntry {
   /** Whether it has no consumer. `owner` is empty then, and `deliveredMs` is 0. */
   isReleased = false;
 
-  constructor(pages: StreamPages) {
+  constructor(pages: TreePages) {
     this.tree = new ItemTree(pages, false);
   }
 
@@ -217,7 +217,7 @@ export class PendingEntry {
 
 export class ConsumerGroup extends NamedItems {
   readonly #root: StreamRoot;
-  readonly #pages: StreamPages;
+  readonly #pages: TreePages;
   readonly consumer: StreamConsumer;
   /** The consumer that loses a pending entry. */
   readonly #owner: StreamConsumer;
@@ -229,7 +229,7 @@ export class ConsumerGroup extends NamedItems {
   consumerCount = 0;
   pendingCount = 0;
 
-  constructor(root: StreamRoot, pages: StreamPages) {
+  constructor(root: StreamRoot, pages: TreePages) {
     super(pages);
     this.#root = root;
     this.#pages = pages;

@@ -7,6 +7,7 @@
 import { copyFewBytes } from "../../../base/bytes/bytes.ts";
 import { STREAM_NAME_BYTES_MAX } from "../../../base/record/record.ts";
 import { CommandError } from "../../../base/reply-errors.ts";
+import { TreeKey } from "../trees/tree-key.ts";
 
 export const ID_BYTES = 16;
 /** Offsets of the two numbers of an ID. */
@@ -16,45 +17,7 @@ export const NAME_BYTES_MAX = STREAM_NAME_BYTES_MAX;
 export const LONG_NAME = new CommandError(
   `ERR names of groups and consumers have at most ${NAME_BYTES_MAX} bytes: use a shorter one`,
 );
-/** With this bit flipped, signed words compare as unsigned ones do. */
-const SIGN_BIT = 1 << 31;
 const TWO_32 = 0x1_0000_0000;
-
-export const viewOf = (bytes: Uint8Array): DataView =>
-  new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
-
-export class TreeKey {
-  readonly bytes: Buffer;
-  readonly view: DataView;
-  length: number;
-
-  constructor(bytes: Buffer) {
-    this.bytes = bytes;
-    this.view = viewOf(bytes);
-    this.length = bytes.length;
-  }
-
-  /** Returns a negative number, 0 or a positive one if this key is below, equal to or above the `length` bytes at `at`. */
-  compareAt(other: DataView, at: number, length: number): number {
-    const { view } = this;
-    const shared = Math.min(length, this.length);
-    let i = 0;
-    for (; i + 4 <= shared; i += 4) {
-      const mine = view.getInt32(i);
-      const theirs = other.getInt32(at + i);
-      if (mine !== theirs) return (mine ^ SIGN_BIT) < (theirs ^ SIGN_BIT) ? -1 : 1;
-    }
-    for (; i < shared; i++) {
-      const difference = view.getUint8(i) - other.getUint8(at + i);
-      if (difference !== 0) return difference;
-    }
-    return this.length - length;
-  }
-
-  compare(other: TreeKey): number {
-    return this.compareAt(other.view, 0, other.length);
-  }
-}
 
 /** The name of a group or consumer. */
 export class NameKey extends TreeKey {

@@ -27,7 +27,7 @@ import { uint48At, wordAt } from "../../../base/bytes/bytes.ts";
 import { CHUNK_BYTES } from "../../../base/record/record.ts";
 import { PageContent } from "../collections/page.ts";
 import { ROOT_CONTENT_OFFSET } from "../collections/root.ts";
-import { ItemPage, ItemPageKind } from "./item-page.ts";
+import { ItemPage, ItemPageKind } from "../trees/item-page.ts";
 import { ID_BYTES, StreamId } from "./keys.ts";
 
 export const TAIL_OFFSET = 148;

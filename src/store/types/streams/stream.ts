@@ -9,35 +9,26 @@
  */
 
 import { RecordType } from "../../../base/record/record.ts";
-import type { RecordView } from "../../../lsm/keys/order-key.ts";
-import { optionalParts } from "../../records/long-keys.ts";
 import type { Records } from "../../records/records.ts";
 import { wrongTypeOf } from "../collections/collection.ts";
-import { KeySweeps, type RunAside } from "../collections/key-sweeps.ts";
+import type { KeySweeps } from "../collections/key-sweeps.ts";
 import { PageContent } from "../collections/page.ts";
 import { contentOf } from "../collections/root.ts";
+import { pageSweeps, type TreeHost } from "../trees/page-sweeps.ts";
+import { TreePages } from "../trees/tree-pages.ts";
 import { StreamEntries } from "./entries.ts";
 import { ConsumerGroup } from "./groups.ts";
 import { IdleEntries } from "./idle-entries.ts";
-import { StreamPages } from "./stream-pages.ts";
 import { StreamRoot } from "./stream-root.ts";
 
-/** Pages that a command frees, beside as many as it has created; and pages that a turn of the background work frees. */
+/** Pages that a command frees, beside as many as it has created. */
 const COMMAND_PAGES = 32;
-const SWEEP_PAGES = 128;
-
-/** What a stream needs of the store. */
-export interface StreamHost {
-  readonly found: RecordView;
-  readonly runAside: RunAside;
-  findAny(): boolean;
-}
 
 export class Stream {
   readonly #records: Records;
-  readonly #host: StreamHost;
+  readonly #host: TreeHost;
   readonly root = new StreamRoot();
-  readonly pages: StreamPages;
+  readonly pages: TreePages;
   readonly entries: StreamEntries;
   readonly idleEntries = new IdleEntries();
   readonly group: ConsumerGroup;
@@ -48,15 +39,11 @@ export class Stream {
   #position = 0;
   readonly #sweeps: KeySweeps;
 
-  constructor(records: Records, host: StreamHost) {
+  constructor(records: Records, host: TreeHost) {
     this.#records = records;
     this.#host = host;
-    this.#sweeps = new KeySweeps(
-      records,
-      (space, key, action) => host.runAside(space, key, action),
-      (version) => this.#sweep(version),
-    );
-    this.pages = new StreamPages(records, this.root);
+    this.#sweeps = pageSweeps(records, host, this);
+    this.pages = new TreePages(records, this.root);
     this.entries = new StreamEntries(this.root, this.pages);
     this.group = new ConsumerGroup(this.root, this.pages);
   }
@@ -143,23 +130,6 @@ export class Stream {
     if (root.count === 0 && root.groupCount === 0) {
       pages.forget();
       root.renew(this.#records.nextSequence);
-    } else pages.collect(this.#optionalCount(COMMAND_PAGES) + pages.createdCount);
-  }
-
-  #optionalCount(wanted: number): number {
-    const { query, unitBytesMax } = this.#records;
-    return optionalParts(wanted, query.keyEnd - query.keyStart, unitBytesMax);
-  }
-
-  /** One step of KeySweeps: frees some pages of the garbage. */
-  #sweep(version: number): boolean {
-    const { root, pages } = this;
-    this.tryOpen();
-    if (root.garbage === 0 || root.version !== version) return false;
-    pages.collect(this.#optionalCount(SWEEP_PAGES));
-    // Otherwise save() frees the pages of a command, too, and the unit may not fit a segment.
-    pages.createdCount = 0;
-    this.save();
-    return root.garbage !== 0;
+    } else pages.collectShare(COMMAND_PAGES);
   }
 }

@@ -10,7 +10,7 @@ import {
   RunKey,
   Samples,
 } from "../../../../src/store/types/series/runs.ts";
-import { ItemPage, ItemPageKind } from "../../../../src/store/types/streams/item-page.ts";
+import { ItemPage, ItemPageKind } from "../../../../src/store/types/trees/item-page.ts";
 import { SimRandom } from "../../../sim/random.ts";
 
 const ODD = [

@@ -5,10 +5,10 @@ import { RELEASED_FORMAT } from "../../../../src/base/record/formats.ts";
 import { RecordType } from "../../../../src/base/record/record.ts";
 import { isBrokenStreamRecord } from "../../../../src/store/check/check-stream.ts";
 import { deliveriesOf, exactDeliveries } from "../../../../src/store/types/streams/groups.ts";
-import { ItemPageKind } from "../../../../src/store/types/streams/item-page.ts";
 import { LEAST_ID, MS } from "../../../../src/store/types/streams/keys.ts";
 import type { Stream } from "../../../../src/store/types/streams/stream.ts";
 import { TAIL_OFFSET } from "../../../../src/store/types/streams/stream-root.ts";
+import { ItemPageKind } from "../../../../src/store/types/trees/item-page.ts";
 import { SimRandom } from "../../../sim/random.ts";
 import { partsOf } from "../../../support/store-parts.ts";
 import {

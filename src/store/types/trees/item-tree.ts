@@ -13,8 +13,8 @@
  */
 import { copyFewBytes } from "../../../base/bytes/bytes.ts";
 import { type ItemPage, ItemPageKind, LINK_BYTES } from "./item-page.ts";
-import type { TreeKey } from "./keys.ts";
-import type { StreamPages } from "./stream-pages.ts";
+import type { TreeKey } from "./tree-key.ts";
+import type { TreePages } from "./tree-pages.ts";
 
 /** A longer page is divided, if it has enough items. Tuning, not format. */
 export const PAGE_BYTES = 1024;
@@ -31,7 +31,7 @@ export const weightAt = (leaf: ItemPage, index: number): number =>
   leaf.bytes[leaf.valueAt(index) - 1]!;
 
 export class ItemTree {
-  readonly #pages: StreamPages;
+  readonly #pages: TreePages;
   readonly #isCounted: boolean;
   readonly #isWeighted: boolean;
   readonly #leafBytes: number;
@@ -45,7 +45,7 @@ export class ItemTree {
   /** The position within `page`. It may be behind the last item. */
   index = 0;
 
-  constructor(pages: StreamPages, isCounted: boolean, leafBytes = PAGE_BYTES, isWeighted = false) {
+  constructor(pages: TreePages, isCounted: boolean, leafBytes = PAGE_BYTES, isWeighted = false) {
     this.#pages = pages;
     this.#isCounted = isCounted;
     this.#isWeighted = isWeighted;

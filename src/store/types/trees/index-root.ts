@@ -1,6 +1,6 @@
 /**
  * The record of an index: a PAGED record of the system database that begins as the root of any collection (collections/root.ts).
- * Its pages are those of a stream (streams/stream-pages.ts). All numbers are little-endian.
+ * Its pages are those of a stream (trees/tree-pages.ts). All numbers are little-endian.
  *
  *   offset  size
  *        0     6  number of documents that are not dead
@@ -22,8 +22,8 @@
 import { copyBytes } from "../../../base/bytes/bytes.ts";
 import { PageContent } from "../collections/page.ts";
 import { ROOT_CONTENT_OFFSET } from "../collections/root.ts";
-import { viewOf } from "./keys.ts";
-import type { PagesRoot } from "./stream-pages.ts";
+import { viewOf } from "./tree-key.ts";
+import type { PagesRoot } from "./tree-pages.ts";
 
 export const FILLED = -1;
 const FIELD_BYTES = 136;

@@ -1,5 +1,5 @@
 /**
- * The pages of the open stream or JSON document, by number: CHUNK records beside its root. Commands work on copies, which flush() writes.
+ * The pages of the open stream, series, JSON document or index, by number: CHUNK records beside its root. Commands work on copies, which flush() writes.
  *
  * The copies stay for the next command. They are still right if the root has the same version and number of changes, so a busy
  * stream costs one lookup a command, however deep its trees are.
@@ -13,7 +13,7 @@
 import { assert } from "../../../base/assert.ts";
 import { wordAt } from "../../../base/bytes/bytes.ts";
 import { Refusal } from "../../../base/reply-errors.ts";
-import { refuseMoreParts } from "../../records/long-keys.ts";
+import { optionalParts, refuseMoreParts } from "../../records/long-keys.ts";
 import type { Records } from "../../records/records.ts";
 import { ORDERED_BASE } from "../collections/ordered-pages.ts";
 import { ItemPage, ItemPageKind, LINK_BYTES } from "./item-page.ts";
@@ -26,7 +26,7 @@ const GARBAGE_LINKS_MAX = 200;
 const PAGES_MAX = 2 ** 30 - 1;
 const TOO_MANY_PAGES = new Refusal("ERR the stream has reached its limit of 2^30 pages: trim it");
 
-/** The fields of a root that describe its pages (stream-root.ts). */
+/** The fields of a root that describe its pages (as in streams/stream-root.ts). */
 export interface PagesRoot {
   readonly version: number;
   given: number;
@@ -47,7 +47,7 @@ class Slot {
   countedBytes = 0;
 }
 
-export class StreamPages {
+export class TreePages {
   readonly #records: Records;
   readonly #root: PagesRoot;
   readonly #slots: Slot[] = [];
@@ -172,6 +172,14 @@ export class StreamPages {
       }
     }
     root.garbage = dropped.pop() ?? 0;
+  }
+
+  /** Frees as many pages as the command has created, and up to `wanted` more if the unit has room for them. */
+  collectShare(wanted: number): void {
+    const { query, unitBytesMax } = this.#records;
+    const optionalCount = optionalParts(wanted, query.keyEnd - query.keyStart, unitBytesMax);
+    this.collect(optionalCount + this.createdCount);
+    this.createdCount = 0;
   }
 
   /** Writes the changed pages, and selects the key itself again. The caller writes the root next. */

@@ -1,5 +1,5 @@
 /**
- * A page of a stream or a JSON document: items in the order of their keys, one behind the other. Zeros may follow.
+ * A page of a tree: items in the order of their keys, one behind the other. Zeros may follow.
  *
  *   page   size                             item   size
  *      0      1  content: 5                    0      2  bytes of the item
@@ -14,7 +14,7 @@
  */
 import { copyBytes } from "../../../base/bytes/bytes.ts";
 import { PageContent } from "../collections/page.ts";
-import { type TreeKey, viewOf } from "./keys.ts";
+import { type TreeKey, viewOf } from "./tree-key.ts";
 
 export const ItemPageKind = { LEAF: 1, NODE: 2 } as const;
 export const LINK_BYTES = 4;
