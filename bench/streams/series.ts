@@ -1,4 +1,4 @@
-/** Time series: TS.ADD beside XADD, the size of a gauge, and reads of a long history beside those of a short one. */
+/** Time series: TS.ADD beside XADD, the size of a gauge with and without a retention, and reads of a long history beside those of a short one. */
 import { connect } from "node:net";
 import { command, info } from "../client.ts";
 import {
@@ -30,6 +30,7 @@ const START_MS = 1_700_000_000_000;
 const STEP_MS = 1000;
 const HOUR_MS = 3_600_000;
 const MADD_SAMPLES = 1000;
+const RETENTIONS = 20;
 const SETTLE_MS_MAX = 60_000;
 
 interface SeriesOptions extends Omit<ContenderOptions, "seconds"> {
@@ -37,6 +38,8 @@ interface SeriesOptions extends Omit<ContenderOptions, "seconds"> {
   seriesCount: number;
   roundSamples: number;
   samples: number;
+  /** Samples of each gauge within the retention; a multiple of MADD_SAMPLES. */
+  retainedSamples: number;
   /** Reads of one round. */
   reads: number;
 }
@@ -141,6 +144,43 @@ async function measureAdds(
   return { add: add!, xadd: xadd!, mget: mget! };
 }
 
+async function compact(server: ServerProcess): Promise<void> {
+  await command(server.port, "COMPACT");
+  while ((await info(server.port)).get("compact_in_progress") === "1") await Bun.sleep(100);
+}
+
+/** Returns the bytes of the SSTables after each retention. Each gauge has a rule, and each command a late sample. */
+async function measureRetention(
+  server: ServerProcess,
+  { retainedSamples }: SeriesOptions,
+): Promise<number[]> {
+  const gauges = Array.from({ length: GAUGES }, (_, seed) => gauge(seed));
+  const settings = `RETENTION ${retainedSamples * STEP_MS} DUPLICATE_POLICY LAST`;
+  await microsOf(server, GAUGES, (at) => `TS.CREATE g${at} ${settings}`, 1);
+  await microsOf(server, GAUGES, (at) => `TS.CREATE mean${at} ${settings}`, 1);
+  await microsOf(
+    server,
+    GAUGES,
+    (at) => `TS.CREATERULE g${at} mean${at} AGGREGATION avg ${60 * STEP_MS}`,
+    1,
+  );
+  const sizes: number[] = [];
+  const batch = (index: number): string => {
+    const first = sizes.length * retainedSamples + Math.floor(index / GAUGES) * MADD_SAMPLES;
+    const sample = (at: number) =>
+      `g${index % GAUGES} ${START_MS + (first + at) * STEP_MS} ${gauges[index % GAUGES]!()}`;
+    return `TS.MADD ${sample(-100)} ${Array.from({ length: MADD_SAMPLES }, (_, at) => sample(at)).join(" ")}`;
+  };
+  while (sizes.length < RETENTIONS) {
+    progress.show(`retention ${sizes.length + 1} of ${RETENTIONS}`);
+    await microsOf(server, (GAUGES * retainedSamples) / MADD_SAMPLES, batch, 8);
+    await compact(server);
+    sizes.push(matchingFileBytes(server.options.directory, /\.table$/));
+  }
+  await server.stop();
+  return sizes;
+}
+
 /** Fills the gauges, and returns their last time. */
 async function fill(server: ServerProcess, samples: number): Promise<number> {
   const gauges = Array.from({ length: GAUGES }, (_, seed) => gauge(seed));
@@ -164,8 +204,7 @@ async function fill(server: ServerProcess, samples: number): Promise<number> {
       send(server.port, (turns * GAUGES) / 2, (index) => batch(2 * index + half), 8),
     ),
   );
-  await command(server.port, "COMPACT");
-  while ((await info(server.port)).get("compact_in_progress") === "1") await Bun.sleep(100);
+  await compact(server);
   await server.settle(SETTLE_MS_MAX);
   return START_MS + (turns * MADD_SAMPLES - 1) * STEP_MS;
 }
@@ -208,6 +247,7 @@ async function run(options: SeriesOptions): Promise<number> {
   const start = (maxmemory: string) => () =>
     workspace.start(targetKind(options.target), { fsync: "everysec", maxmemory });
   const adds = await measureAdds(start(options.maxmemory), options);
+  const retained = await measureRetention(await start(HISTORY_MEMORY)(), options);
   const history = await measureHistory(start(HISTORY_MEMORY), options);
   workspace.close();
   progress.done();
@@ -227,22 +267,56 @@ async function run(options: SeriesOptions): Promise<number> {
   const budgets = [
     atMost("TS.ADD / XADD", adds.add / adds.xadd, 1.2),
     atMost("bytes of SSTables a sample", history.bytes, 3),
+    atMost(
+      `SSTables: the most of ${RETENTIONS} retentions / the second`,
+      Math.max(...retained) / retained[1]!,
+      1.2,
+    ),
     atMost("the last hour: long / short history", history.longHour / history.shortHour, 2),
     atMost("GET beside long ranges: p99, ms", history.p99Ms, 10),
     atMost("peak / maxmemory", history.peakBytes / sizeBytes(HISTORY_MEMORY), 1),
   ];
   const { busyCoresBefore } = workspace;
   await saveResults(
-    { benchmark: "series", busyCoresBefore, settings: { ...options }, budgets, adds, history },
+    {
+      benchmark: "series",
+      busyCoresBefore,
+      settings: { ...options },
+      budgets,
+      adds,
+      history,
+      retained,
+    },
     { path: options.out, isLocal: options.isLocal },
   );
   return printBudgets(budgets);
 }
 
 const SIZES = {
-  full: { rounds: 5, seriesCount: 10_000, roundSamples: 64, samples: 100_000_000, reads: 300 },
-  quick: { rounds: 2, seriesCount: 10_000, roundSamples: 64, samples: 10_000_000, reads: 100 },
-  smoke: { rounds: 1, seriesCount: 100, roundSamples: 2, samples: 10_000, reads: 2 },
+  full: {
+    rounds: 5,
+    seriesCount: 10_000,
+    roundSamples: 64,
+    samples: 100_000_000,
+    retainedSamples: 100_000,
+    reads: 300,
+  },
+  quick: {
+    rounds: 2,
+    seriesCount: 10_000,
+    roundSamples: 64,
+    samples: 10_000_000,
+    retainedSamples: 20_000,
+    reads: 100,
+  },
+  smoke: {
+    rounds: 1,
+    seriesCount: 100,
+    roundSamples: 2,
+    samples: 10_000,
+    retainedSamples: 1000,
+    reads: 2,
+  },
 };
 
 export const seriesCommand = benchmarkCommand("series")

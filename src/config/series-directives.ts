@@ -1,5 +1,11 @@
 /** The defaults of new time series, under the names of Redis 8. */
-import { DuplicatePolicy, SERIES_CHUNK_BYTES } from "../base/record/series-shape.ts";
+import {
+  aggregationOf,
+  type BucketGrid,
+  DuplicatePolicy,
+  RULES_MAX,
+  SERIES_CHUNK_BYTES,
+} from "../base/record/series-shape.ts";
 import { type Directive, settable } from "./directive.ts";
 import { choice, integer, type Kind, single, UNBOUNDED } from "./kinds.ts";
 
@@ -21,7 +27,57 @@ function difference(): Kind<number> {
   return single<number>("number", parse, String);
 }
 
+interface PolicyRule extends BucketGrid {
+  readonly retention: number;
+}
+
+interface CompactionPolicy {
+  readonly text: string;
+  readonly rules: readonly PolicyRule[];
+}
+
+const UNIT_MS: Readonly<Record<string, number>> = {
+  m: 1,
+  s: 1000,
+  M: 60_000,
+  h: 3_600_000,
+  d: 86_400_000,
+};
+
+/** Returns NaN for a text that is no span. */
+function spanMs(text: string): number {
+  const [, count, unit = "m"] = /^(\d+)([msMhd])$/.exec(text) ?? [];
+  return Number(count) * UNIT_MS[unit]!;
+}
+
+function policyRuleOf(text: string): PolicyRule | undefined {
+  const [name = "", ...rest] = text.split(":");
+  const aggregation = aggregationOf(name);
+  const spans = rest.map(spanMs);
+  const [duration, retention, alignment = 0] = spans;
+  if (spans.length > 3 || !spans.every(Number.isSafeInteger)) return undefined;
+  if (aggregation === undefined || !duration || retention === undefined) return undefined;
+  return { aggregation, duration, retention, alignment };
+}
+
+function compactionPolicy(): Kind<CompactionPolicy> {
+  const parse = (text: string) => {
+    const rules = text
+      .split(";")
+      .filter((each) => each !== "")
+      .map(policyRuleOf);
+    return rules.length <= RULES_MAX && rules.every((rule) => rule !== undefined)
+      ? { value: { text, rules } }
+      : { error: `argument must be up to ${RULES_MAX} rules such as max:1M:7d;avg:1h:0d` };
+  };
+  return single<CompactionPolicy>("rules", parse, ({ text }) => text);
+}
+
 export const SERIES = {
+  "ts-compaction-policy": settable("series", compactionPolicy(), {
+    default: "",
+    help: "The rules of a series that TS.ADD, TS.INCRBY or TS.DECRBY creates, such as max:1M:7d;avg:1h:0d. Each has an aggregation, a bucket, a retention and optionally an alignment.",
+  }),
   "ts-duplicate-policy": settable("series", choice(...POLICY_NAMES), {
     default: "block",
     help: "DUPLICATE_POLICY of a new series, and of any that has none. Give all nodes of a cluster the same directives of this section.",
@@ -59,11 +115,9 @@ export function setsSeriesDefault(name: string, args: readonly string[]): boolea
 export function seriesWarnings(name: string, args: readonly string[]): string[] {
   if (Object.hasOwn(SERIES, name))
     return [`${name} has a value that is not valid, and is ignored: see docs/configuration.md`];
-  if (name === "ts-compaction-policy" && args.join("") !== "")
-    return [`${name} is ignored, so new time series get no rules: use TS.CREATERULE`];
   if (name !== "loadmodule" || args.length < 2 || !args[0]!.endsWith("redistimeseries.so"))
     return [];
   return [
-    "the arguments of redistimeseries.so are ignored: use directives such as ts-retention-policy and ts-duplicate-policy, and TS.CREATERULE for COMPACTION_POLICY",
+    "the arguments of redistimeseries.so are ignored: use directives such as ts-retention-policy, ts-duplicate-policy and ts-compaction-policy",
   ];
 }

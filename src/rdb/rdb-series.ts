@@ -1,6 +1,6 @@
 /**
  * A time series as Redis's module writes it: the ID of TSDB-TYPE and a body of items (foreign-values.ts). dkv reads versions 0 to 9,
- * and writes 8, that of Redis Stack 7.4. Brackets have the versions that have an item.
+ * and writes 8, that of Redis Stack 7.4, unless a rule counts NaN. Brackets have the versions that have an item.
  *
  *     key, retention, size of a chunk (before 2 in samples), options [1…] (1: uncompressed, 2: compressed),
  *     last time and value [2…], number of samples [2…], policy [3…], 0 or 1 and the source [2…], both limits of IGNORE [8…],
@@ -11,6 +11,7 @@
  */
 import { SERIES_TYPE } from "../base/record/data-types.ts";
 import {
+  countsNan,
   DEFAULT_SHAPE,
   DuplicatePolicy,
   excessOf,
@@ -36,7 +37,6 @@ import {
 } from "./series-chunks.ts";
 import {
   LATE_SAMPLE,
-  NAN_SAMPLE,
   type NewestSample,
   readFlag,
   readRule,
@@ -45,7 +45,6 @@ import {
   writeRule,
 } from "./series-rules.ts";
 
-const WRITTEN_ID = moduleIdOf(SERIES_TYPE, 8);
 const Option = { UNCOMPRESSED: 1, COMPRESSED: 2 };
 const PART_SAMPLES = 1024;
 const CHUNK_SAMPLES_MAX = 2048;
@@ -180,8 +179,6 @@ export function* readSeries(reader: RdbReader): Generator<SeriesPart> {
     for (let done = 0; done === 0 || done < chunk.count; done += PART_SAMPLES) {
       const count = Math.min(chunk.count - done, PART_SAMPLES);
       const { times, values } = readSamples(chunk, count, last?.time ?? -1);
-      // Since this version NaN is a gap that aggregations leave out. Before, and in dkv, it comes only of an overflow.
-      if (version >= 9 && values.includes(Number.NaN)) throw NAN_SAMPLE;
       if (count > 0) last = { time: times.at(-1)!, value: values.at(-1)! };
       yield { kind: "samples", times, values };
     }
@@ -220,7 +217,8 @@ export class SeriesWriter {
   #head({ key, shape, count, last = { time: 0, value: 0 } }: SeriesHead): void {
     const writer = this.#writer;
     const options = shape.isCompressed ? Option.COMPRESSED : Option.UNCOMPRESSED;
-    writer.uint64(WRITTEN_ID);
+    const version = shape.rules.some(countsNan) ? 9 : 8;
+    writer.uint64(moduleIdOf(SERIES_TYPE, version));
     writeText(writer, key);
     writeUnsigned(writer, shape.retention, shape.chunkBytes, options, last.time);
     writeDouble(writer, last.value);
@@ -233,7 +231,7 @@ export class SeriesWriter {
     writeUnsigned(writer, shape.rules.length);
     for (const rule of shape.rules) {
       writeText(writer, rule.destination);
-      writeRule(writer, rule, last);
+      writeRule(writer, rule, last, version);
     }
     writeUnsigned(writer, this.#chunksLeft);
   }

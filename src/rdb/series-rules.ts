@@ -4,13 +4,18 @@
  *     rule              duration, alignment [6…], aggregation, start of the open bucket (−1: none), whether that has samples [9…], state
  *
  *     min, max, range   greatest, least, a string whose byte is 1 without samples […5]
- *     sum, count, last  value, 1 without samples [3…6]
+ *     sum, counts, last value, 1 without samples [3…6]
  *     first             value, 1 without samples [3…]
  *     avg               sum, count as a double, 1 if the mean stands for a sum that has overflowed [4…]
  *     std.*, var.*      sum, sum of squares, count
  *     twa               area, last time and value, both edges, both ends of the area, 1 without an earlier sample, count, 0
  */
-import { Aggregation, type BucketState, SAMPLE_TIME_MAX } from "../base/record/series-shape.ts";
+import {
+  Aggregation,
+  type BucketState,
+  SAMPLE_TIME_MAX,
+  type SeriesRule,
+} from "../base/record/series-shape.ts";
 import { ensure } from "./byte-reader.ts";
 import { ModuleItem } from "./foreign-values.ts";
 import { anyDouble, tagged, unsigned, writeDouble, writeUnsigned } from "./module-values.ts";
@@ -26,7 +31,7 @@ export interface NewestSample {
 }
 
 /** If an aggregation needs no count, 1 stands for any. */
-type Sums = Pick<BucketState, "count" | "main" | "second">;
+type Sums = Pick<SeriesRule, "count" | "main" | "second" | "lineEnd">;
 
 interface StateForm {
   read(reader: RdbReader, version: number): Sums;
@@ -38,7 +43,6 @@ export function unheldSeries(what: string): UnheldValue {
 }
 
 export const LATE_SAMPLE = unheldSeries(`with a timestamp beyond ${SAMPLE_TIME_MAX}`);
-export const NAN_SAMPLE = unheldSeries("with the value NaN");
 export const UNKNOWN_AGGREGATION = unheldSeries("with a rule whose aggregation dkv lacks");
 
 export function readFlag(reader: RdbReader): boolean {
@@ -70,6 +74,11 @@ const SINGLE: StateForm = {
   write: (writer, { main }) => writeDouble(writer, main),
 };
 
+const COUNT: StateForm = {
+  read: (reader, version) => ({ count: SINGLE.read(reader, version).main, main: 0, second: 0 }),
+  write: (writer, { count }) => writeDouble(writer, count),
+};
+
 const SQUARES: StateForm = {
   read: (reader) => ({
     main: anyDouble(reader),
@@ -93,10 +102,9 @@ const FORMS: Readonly<Record<Aggregation, StateForm>> = {
   [Aggregation["std.s"]]: SQUARES,
   [Aggregation["var.p"]]: SQUARES,
   [Aggregation["var.s"]]: SQUARES,
-  [Aggregation.count]: {
-    read: (reader, version) => ({ count: SINGLE.read(reader, version).main, main: 0, second: 0 }),
-    write: (writer, { count }) => writeDouble(writer, count),
-  },
+  [Aggregation.count]: COUNT,
+  [Aggregation.countnan]: COUNT,
+  [Aggregation.countall]: COUNT,
   [Aggregation.first]: {
     read: (reader, version) => readSingle(reader, version >= 3),
     write(writer, { count, main }) {
@@ -119,10 +127,9 @@ const FORMS: Readonly<Record<Aggregation, StateForm>> = {
   [Aggregation.twa]: {
     read(reader) {
       const main = anyDouble(reader);
-      unsigned(reader);
-      anyDouble(reader);
+      const lineEnd = { time: unsigned(reader), value: anyDouble(reader) };
       const [, , second, , , count] = Array.from({ length: 7 }, () => unsigned(reader));
-      return { count: count!, main, second: second! };
+      return { count: count!, main, second: second!, lineEnd };
     },
     write(writer, { start, duration, count, main, second }, { time, value }) {
       writeDouble(writer, main);
@@ -159,8 +166,15 @@ export function settleRule<Rule extends BucketState>(rule: Rule, lastTime: numbe
   return { ...rule, start };
 }
 
-export function writeRule(writer: RdbWriter, rule: BucketState, last: NewestSample): void {
+export function writeRule(
+  writer: RdbWriter,
+  rule: SeriesRule,
+  last: NewestSample,
+  version: number,
+): void {
   const { duration, alignment, aggregation, start, count } = rule;
   writeUnsigned(writer, duration, alignment, aggregation, count === 0 ? -1 : Math.max(0, start));
-  FORMS[aggregation].write(writer, count === 0 ? { ...rule, ...NO_BUCKET } : rule, last);
+  if (version >= 9) writeUnsigned(writer, Number(count > 0));
+  if (count === 0) FORMS[aggregation].write(writer, { ...rule, ...NO_BUCKET }, last);
+  else FORMS[aggregation].write(writer, rule, rule.lineEnd ?? last);
 }

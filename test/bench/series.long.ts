@@ -13,5 +13,5 @@ test("bench series --smoke has a figure for each budget", async () => {
   await Bun.$`${process.execPath} ${BENCH} series --smoke --port-base ${freePort()} --out ${out}`.quiet();
   const { budgets } = await Bun.file(out).json();
   rmSync(directory, { recursive: true });
-  expect(budgets.filter(({ measured }) => measured > 0)).toHaveLength(5);
+  expect(budgets.filter(({ measured }) => measured > 0)).toHaveLength(6);
 }, 300_000);

@@ -93,7 +93,7 @@ test.each([
   ["ts-chunk-size-bytes 50", "not valid"],
   ["ts-ignore-max-val-diff -1", "not valid"],
   ["ts-duplicate-policy last sum", "not valid"],
-  ["ts-compaction-policy max:1m:1h", "use TS.CREATERULE"],
+  ["ts-compaction-policy max:1m", "not valid"],
   ["loadmodule /lib/redistimeseries.so RETENTION_POLICY 5", "ts-retention-policy"],
 ])("%s gets a warning, and does not end the start", (line, advice) => {
   expect(load(writeFile(line)).warnings[0]).toContain(advice);

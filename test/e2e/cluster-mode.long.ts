@@ -99,6 +99,21 @@ describe.skipIf(MISSING !== "")("a plain cluster of two nodes", () => {
     expect(await shards()).toHaveLength(1);
   });
 
+  test("stays plain while a rule of a time series would stop", async () => {
+    await writer.ask("TS.CREATE", "heat");
+    for (const key of ["{heat}:near", "far"]) {
+      await writer.ask("TS.CREATE", key);
+      await writer.ask("TS.CREATERULE", "heat", key, "AGGREGATION", "avg", "10");
+    }
+    await writer.ask("CONFIG", "RESETSTAT");
+    expect(await tool("cluster mode sharded")).toMatchObject({
+      status: 1,
+      stderr: expect.stringContaining('slots: "heat" -> "far"\n'),
+    });
+    // The next test has to pass a count, too.
+    await writer.ask("DEL", "one", "other");
+  });
+
   test("becomes sharded, closes its clients, and grows by a set", async () => {
     const client = await RawConnection.open(spare.port);
     client.send(encodeRequest(["PING"]));
@@ -106,6 +121,7 @@ describe.skipIf(MISSING !== "")("a plain cluster of two nodes", () => {
     expect(await tool("cluster mode sharded --force")).toMatchObject({
       status: 0,
       stdout: expect.stringContaining("sharded now"),
+      stderr: expect.stringContaining('"heat" -> "far"'),
     });
     expect(await client.reply()).toBeUndefined();
     client.close();

@@ -1,4 +1,4 @@
-/** A cluster takes its first time series only when all its nodes read format 8. */
+/** A cluster takes its first time series only when all its nodes read format 8, and its first NaN when they read format 9. */
 import { afterAll, expect, test } from "bun:test";
 import { askAll } from "../support/dkv-cluster.ts";
 import { MemoryLinks, StaticCluster } from "../support/static-cluster.ts";
@@ -40,4 +40,33 @@ test("each command that creates a series is refused while a node reads only form
   cluster.tellAll();
   expect((await askAll(port, creations)).join(" ")).toMatch(/^OK OK 1 \d+ \d+ OK OK$/);
   expect(store.log.format).toBe(8);
+}, 120_000);
+
+test("NaN and the rules that count it are refused while a node reads only format 8", async () => {
+  const source = cluster.keyOf(1, 1);
+  const [, payload] = await askAll(cluster.writer(1).port, [
+    ["TS.ADD", source, "1", "nan"],
+    ["DUMP", source],
+  ]);
+  const { port, store } = cluster.writer(0);
+  const [key, other] = [cluster.keyOf(0), `{${cluster.keyOf(0)}}`];
+  const writes = [
+    ["TS.MADD", key, "1", "1", key, "2", "nan"],
+    ["TS.CREATERULE", key, other, "AGGREGATION", "countAll", "5"],
+    ["RESTORE", `${other}new`, "0", `${payload}`],
+  ];
+  cluster.oldVersion = "0.9.0";
+  cluster.oldNodes.add(cluster.nodesOf(0)[1]!.id);
+  cluster.tellAll();
+  const refusal = expect.stringContaining("runs dkv 0.9.0");
+  expect(await askAll(port, [["TS.CREATE", other], ...writes])).toEqual([
+    "OK",
+    refusal,
+    refusal,
+    refusal,
+  ]);
+  cluster.oldNodes.clear();
+  cluster.tellAll();
+  expect(await askAll(port, writes)).toEqual([[1, 2], "OK", "OK"]);
+  expect(store.log.format).toBe(9);
 }, 120_000);

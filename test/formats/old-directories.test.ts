@@ -9,6 +9,8 @@
  * format-5.tar.gz: made by commit bdf1cff8, and killed. It got JSON.SET doc $ {"n":1} and BF.ADD filter x.
  * format-6.tar.gz: made by commit a1d8f5f6 with --engine-segment-bytes 1mb from format-6-commands.ts, and killed.
  * format-7.tar.gz: made by commit f62962a2 in the same way, from format-7-commands.ts.
+ * format-8.tar.gz: made by commit b6f9c8f5, and killed. The series s has RETENTION 100 and the samples 0 to 499, each with its time as
+ * the value. Its rules write buckets of 1000 to the keys sum, var.p and twa.
  */
 
 import { afterEach, expect, test } from "bun:test";
@@ -285,6 +287,25 @@ test("a directory of format 7 opens whole, and has format 8 only once it has a s
   client = new Redis(server.port, { protocol: 2 });
   await expectFormat7Keys(client);
   expect(await ask("TS.MGET FILTER room=hall")).toEqual([["heat", [], [1, "20"]]]);
+  client.disconnect();
+  expect(await server.terminate()).toBe(0);
+  expect(await runDkv(["check", server.directory])).toMatchObject({ exitCode: 0 });
+}, 120_000);
+
+test("the rules of a directory of format 8 continue, and it has format 9 only once it has NaN", async () => {
+  const server = await startOn("format-8.tar.gz");
+  const client = new Redis(server.port, { protocol: 2 });
+  const ask = async (line: string) => `${await client.call(...(line.split(" ") as [string]))}`;
+  await ask("TS.ADD s 450 450 ON_DUPLICATE LAST");
+  await ask("TS.ADD s 1000 1000");
+  expect([await ask("TS.GET sum"), await ask("TS.GET var.p"), await ask("TS.GET twa")]).toEqual([
+    "0,124750",
+    "0,20833.25",
+    "0,500",
+  ]);
+  expect(formatOf(server)).toBe(8);
+  await ask("TS.ADD s 1001 nan");
+  expect(formatOf(server)).toBe(9);
   client.disconnect();
   expect(await server.terminate()).toBe(0);
   expect(await runDkv(["check", server.directory])).toMatchObject({ exitCode: 0 });

@@ -64,6 +64,7 @@ beforeAll(async () => {
   const replies = await ask(
     source,
     `TS.CREATE large UNCOMPRESSED DUPLICATE_POLICY SUM LABELS size l; TS.MADD ${samples.join(" ")} large 5 1e308 large 5 1e308;
+     TS.ADD large 6 nan ON_DUPLICATE LAST;
      TS.CREATE counts; TS.CREATERULE large counts AGGREGATION count 10000; TS.ADD large ${LARGE_SAMPLES} 1;
      TS.ALTER large DUPLICATE_POLICY LAST IGNORE 5 5; PEXPIREAT large 4000000000000;
      TS.CREATE small; TS.CREATE sums; TS.CREATERULE small sums AGGREGATION sum 10; TS.MADD small 12 12 small 14 14`,

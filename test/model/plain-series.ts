@@ -1,5 +1,17 @@
-/** A time series of docs/time-series.md as a sorted array. An error is a pattern for its reply. */
-import { between, bucketValue, type Grid, type Point, rankOf, startOf } from "./series-ranges.ts";
+/**
+ * A time series of docs/time-series.md as a sorted array. An error is a pattern for its reply.
+ *
+ * It keeps the samples that the retention hides. The server may have dropped some, so a write that needs them is not certain.
+ */
+import {
+  between,
+  bucketValue,
+  type Grid,
+  type Point,
+  rankOf,
+  startOf,
+  takenBy,
+} from "./series-ranges.ts";
 
 export interface PlainSettings {
   retention: number;
@@ -14,6 +26,8 @@ interface PlainRule extends Grid {
   readonly destination: PlainSeries;
   /** The samples of the open bucket, after the one before it. */
   seen: Point[];
+  /** Whether a new value of the newest sample only changes `seen`. */
+  isComplete?: boolean;
 }
 
 export const POLICIES: Record<string, ((old: number, value: number) => number) | undefined> = {
@@ -25,10 +39,25 @@ export const POLICIES: Record<string, ((old: number, value: number) => number) |
   sum: (old, value) => old + value,
 };
 
-const resultOf = (points: readonly Point[], grid: Grid, start: number): Point => [
-  Math.max(0, start),
-  bucketValue(points, grid, start),
-];
+const REVOCABLE_SAMPLES = 64;
+
+/** Returns the last number of the nearest bucket before `start`, if that has one. */
+function numberBefore(points: readonly Point[], grid: Grid, start: number): Point[] {
+  const [time] = points[rankOf(points, start) - 1] ?? [-1];
+  return takenBy("twa", between(points, startOf(grid, time), time)).slice(-1);
+}
+
+/** Returns no result for an empty bucket. */
+function resultsOf(points: readonly Point[], grid: Grid, start: number): Point[] {
+  const end = rankOf(points, start + grid.duration);
+  const own = takenBy(grid.name, points.slice(rankOf(points, start), end));
+  const line = [
+    ...numberBefore(points, grid, start),
+    ...own,
+    ...takenBy("twa", points.slice(end, end + 1)),
+  ];
+  return own.length === 0 ? [] : [[Math.max(0, start), bucketValue(line, grid, start)]];
+}
 
 export class PlainSeries {
   key: string;
@@ -40,7 +69,10 @@ export class PlainSeries {
     ignored: [0, 0],
     labels: [],
   };
-  points: Point[] = [];
+  stored: Point[] = [];
+  /** The server has to keep the samples from this time on. */
+  certainFrom = 0;
+  readonly #lateTimes: number[] = [];
   rules: PlainRule[] = [];
   source: PlainSeries | undefined = undefined;
   expiry = -1;
@@ -49,12 +81,16 @@ export class PlainSeries {
     this.key = key;
   }
 
+  get points(): Point[] {
+    return between(this.stored, this.#keptFrom, Infinity);
+  }
+
   get lastTime(): number {
-    return this.points.at(-1)?.[0] ?? -1;
+    return this.stored.at(-1)?.[0] ?? -1;
   }
 
   get #keptFrom(): number {
-    return this.settings.retention === 0 ? 0 : this.lastTime - this.settings.retention;
+    return this.settings.retention === 0 ? 0 : Math.max(0, this.lastTime - this.settings.retention);
   }
 
   label(name: string): string | undefined {
@@ -64,13 +100,64 @@ export class PlainSeries {
   shown(wantsLatest: boolean | undefined): Point[] {
     const rule = this.source?.rules.find(({ destination }) => destination === this);
     if (!wantsLatest || rule === undefined || rule.seen.length === 0) return this.points;
-    const open = resultOf(rule.seen, rule, startOf(rule, rule.seen.at(-1)![0]));
-    return open[0] > this.lastTime ? [...this.points, open] : this.points;
+    const [open] = resultsOf(rule.seen, rule, startOf(rule, rule.seen.at(-1)![0]));
+    return open && open[0] > this.lastTime ? [...this.points, open] : this.points;
   }
 
   alter(settings: Partial<PlainSettings>): void {
+    const before = this.#keptFrom;
     this.settings = { ...this.settings, ...settings };
-    this.#replace(0, -1, []);
+    if (this.#keptFrom > before) this.#release(this.lastTime);
+    if (this.#keptFrom < before && this.stored.splice(0, rankOf(this.stored, before)).length > 0)
+      this.certainFrom = Math.max(this.certainFrom, before);
+  }
+
+  /** Lets the server drop the samples that the time `newest` hides, except for those of the rules. */
+  #release(newest: number): void {
+    const { retention } = this.settings;
+    const grids = this.rules.filter(({ duration }) => duration <= 1000 * retention);
+    const from = Math.min(
+      newest - retention,
+      ...grids.map((grid) => startOf(grid, newest - retention)),
+    );
+    const rank = rankOf(this.stored, from);
+    if (retention > 0 && rank > 0)
+      this.certainFrom = Math.max(
+        this.certainFrom,
+        this.rules.length > 0 ? this.stored[rank - 1]![0] : from,
+      );
+  }
+
+  #timeBefore(time: number): number {
+    return this.stored[rankOf(this.stored, time) - 1]?.[0] ?? 0;
+  }
+
+  #showsCertainWithout(from: number, to: number): boolean {
+    const { retention } = this.settings;
+    return (
+      to < this.lastTime ||
+      from === 0 ||
+      retention === 0 ||
+      Math.max(0, this.#timeBefore(from) - retention) >= this.certainFrom
+    );
+  }
+
+  /** Returns true if the manual tells what the rules make of a change from `from` to `to`. */
+  isChangeCertain(from: number, to = from): boolean {
+    return this.rules.every((rule) => {
+      const start = Math.max(0, startOf(rule, from));
+      const first =
+        rule.name === "twa" ? (numberBefore(this.stored, rule, start)[0]?.[0] ?? 0) : start;
+      return first >= this.certainFrom && rule.destination.#showsCertainWithout(start, to);
+    });
+  }
+
+  isRemovalCertain(from: number, to: number): boolean {
+    const first = to < this.lastTime ? from : this.#timeBefore(from);
+    return (
+      this.#isBeyondRetention(from) ||
+      (this.#showsCertainWithout(from, to) && this.isChangeCertain(first, to))
+    );
   }
 
   /** Ends the rule that writes to this series. */
@@ -81,63 +168,99 @@ export class PlainSeries {
   }
 
   #replace(from: number, to: number, others: readonly Point[]): void {
-    const { points } = this;
+    const { stored: points } = this;
     const kept = between(others, this.#keptFrom, Infinity);
     points.splice(rankOf(points, from), between(points, from, to).length, ...kept);
-    points.splice(0, rankOf(points, this.#keptFrom));
+    this.#release(points.at(-1 - REVOCABLE_SAMPLES)?.[0] ?? 0);
   }
 
   #isIgnored(time: number, value: number): boolean {
     const [step, difference] = this.settings.ignored;
-    const last = this.points.at(-1);
+    const last = this.stored.at(-1);
     if (last === undefined || this.source !== undefined || time < last[0]) return false;
     return time - last[0] <= step && Math.abs(value - last[1]) <= difference;
   }
 
+  /** The command ends with repair(). */
   add(time: number, value: number, policy = this.settings.policy ?? "block"): number | RegExp {
     const { lastTime } = this;
     if (policy === "last" && this.#isIgnored(time, value)) return lastTime;
     if (time < this.#keptFrom) return /older than retention/;
-    const [old] = between(this.points, time, time);
+    const [old] = between(this.stored, time, time);
     const merged = old === undefined ? value : POLICIES[policy]?.(old[1], value);
     if (merged === undefined) return /BLOCK mode/;
+    if (old && /min|max|sum/.test(policy) && Number.isNaN(old[1]) !== Number.isNaN(value))
+      return /value is NaN/;
     this.#replace(time, time, [[time, merged]]);
     for (const rule of this.rules)
       if (time > lastTime) this.#pass(rule, [time, value]);
-      else this.#computeAgain(rule, time, time);
+      else this.#passLate(rule, [time, merged]);
     return time;
+  }
+
+  #passLate({ seen, isComplete }: PlainRule, point: Point): void {
+    const isNewest = point[0] === seen.at(-1)?.[0];
+    if (isNewest) seen.splice(-1, 1, point);
+    if (!(isNewest && isComplete)) this.#lateTimes.push(point[0]);
+  }
+
+  repair(): void {
+    const times = this.#lateTimes.splice(0).sort((one, other) => one - other);
+    for (const rule of this.rules) this.#computeAgain(rule, times);
   }
 
   #pass(rule: PlainRule, point: Point): void {
     const start = startOf(rule, (rule.seen.at(-1) ?? point)[0]);
     rule.seen.push(point);
     if (start === startOf(rule, point[0])) return;
-    const result = resultOf(rule.seen, rule, start);
-    rule.destination.#replace(result[0], result[0], [result]);
-    rule.seen = rule.seen.slice(-2);
+    for (const result of resultsOf(rule.seen, rule, start))
+      rule.destination.#replace(result[0], result[0], [result]);
+    rule.seen = [...numberBefore(rule.seen, rule, point[0]), point];
+  }
+
+  #isBeyondRetention(time: number): boolean {
+    return this.rules.some((rule) => Math.max(0, startOf(rule, time)) < this.#keptFrom);
   }
 
   remove(from: number, to: number): number | RegExp {
     const { lastTime } = this;
-    if (this.rules.some((rule) => Math.max(0, startOf(rule, from)) < this.#keptFrom))
-      return /beyond the series retention/;
+    if (this.#isBeyondRetention(from)) return /beyond the series retention/;
     const { length } = between(this.points, from, to);
     if (length === 0) return 0;
     this.#replace(from, to, []);
-    const first = Math.min(from, this.points.at(-1)?.[0] ?? from);
-    for (const rule of this.rules) this.#computeAgain(rule, first, Math.min(to, lastTime));
+    for (const rule of this.rules)
+      if (to >= lastTime) this.#reopen(rule, from, lastTime);
+      else {
+        this.#computeAgain(rule, [from, to]);
+        rule.destination.#replace(from, startOf(rule, to + 1) - 1, []);
+      }
     return length;
   }
 
-  #computeAgain(rule: PlainRule, from: number, to: number): void {
-    const { points } = this;
-    const [first, last] = [startOf(rule, from), startOf(rule, to)];
-    const open = points.length === 0 ? -Infinity : startOf(rule, this.lastTime);
-    if (last >= open) rule.seen = points.slice(Math.max(0, rankOf(points, open) - 1));
-    if (first === open && last === open) return;
-    const closed = between(points, first, Math.min(last + rule.duration, open) - 1);
-    const starts = new Set(closed.map(([time]) => startOf(rule, time)));
-    const results = [...starts].map((start) => resultOf(points, rule, start));
-    rule.destination.#replace(first, Math.max(0, last), results);
+  /** Called after the samples from `from` to the newest one have gone. */
+  #reopen(rule: PlainRule, from: number, to: number): void {
+    const timeOf = (time: number) => (time < 0 ? -1 : Math.max(0, startOf(rule, time)));
+    const open = timeOf(this.lastTime);
+    if (open < 0) Object.assign(rule, { seen: [], isComplete: false });
+    else this.#computeAgain(rule, [this.lastTime]);
+    if (open === timeOf(to)) return;
+    rule.destination.#replace(timeOf(from), timeOf(to), []);
+    rule.destination.#replace(open, open, []);
+  }
+
+  #computeAgain(rule: PlainRule, times: readonly number[]): void {
+    const { stored, lastTime } = this;
+    for (const start of new Set(times.map((time) => startOf(rule, time))))
+      if (start < startOf(rule, lastTime))
+        rule.destination.#replace(
+          Math.max(0, start),
+          Math.max(0, start),
+          resultsOf(stored, rule, start),
+        );
+      else {
+        rule.isComplete ||=
+          times.includes(lastTime) || (/twa|\./.test(rule.name) && rule.seen.length > 0);
+        rule.seen = [...numberBefore(stored, rule, start), ...between(stored, start, lastTime)];
+      }
   }
 }

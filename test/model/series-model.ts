@@ -11,6 +11,7 @@ import type { Subject } from "./subject.ts";
 /** So many samples need a tree of three levels. */
 const LONG_SAMPLES = 10_000;
 const ROUNDS_PER_FILL = 12;
+const RETAINED_SAMPLES = 300;
 const ROUNDS_PER_KILL = 50;
 
 export async function askSeries(
@@ -74,6 +75,19 @@ export class SeriesModel {
     await this.#compare(isAtomic ? inTransaction(exchanges) : exchanges, protocol);
   }
 
+  /** Takes one series and its rules through about twenty retentions. */
+  async playHistory(): Promise<void> {
+    const group = this.#random.pick(KEY_GROUPS);
+    const reads = new SeriesReads(this.#writes, this.#random, 2);
+    await this.#compare(this.#writes.beginHistory(group, 10 * RETAINED_SAMPLES));
+    for (let step = 0; step < 20; step++)
+      await this.#compare([
+        ...this.#writes.continueHistory(group[0]!, this.#random.between(1, 2 * RETAINED_SAMPLES)),
+        ...reads.everything(group),
+        reads.byLabels(),
+      ]);
+  }
+
   compareAll(): Promise<void> {
     return this.#compare(new SeriesReads(this.#writes, this.#random, 2).everything());
   }
@@ -100,6 +114,7 @@ export async function compareSeries(subject: Subject, rounds: number): Promise<v
   const model = new SeriesModel(subject);
   for (let round = 0; round < rounds; round++) {
     await model.play();
+    if (round % ROUNDS_PER_FILL === ROUNDS_PER_FILL - 1) await model.playHistory();
     if ((round - (rounds >> 1)) % ROUNDS_PER_KILL !== 0) continue;
     await subject.crash();
     await model.compareAll();

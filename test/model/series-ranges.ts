@@ -1,7 +1,7 @@
 /** Ranges and aggregations of docs/time-series.md on arrays, and random options for them. */
 import type { SimRandom } from "../sim/random.ts";
 
-export type Point = readonly [time: number, value: number];
+export type Point = readonly [time: number, value: number, ...others: number[]];
 export type Word = string | number;
 
 export interface Grid {
@@ -19,6 +19,7 @@ export interface PlainRange {
   count?: number;
   times?: number[];
   values?: [min: number, max: number];
+  /** Its name may list several aggregations. */
   grid?: Grid;
   offset?: number;
   showsEmpty?: boolean;
@@ -40,6 +41,8 @@ export const REDUCERS: Record<string, (values: number[]) => number> = {
   avg: (values) => sum(values) / values.length,
   range: (values) => max(values) - min(values),
   count: (values) => values.length,
+  countnan: (values) => values.length,
+  countall: (values) => values.length,
   "var.p": (values) => variance(values, 0),
   "var.s": (values) => variance(values, 1),
   "std.p": (values) => Math.sqrt(variance(values, 0)),
@@ -48,6 +51,12 @@ export const REDUCERS: Record<string, (values: number[]) => number> = {
 
 export const randomAggregation = (random: SimRandom): string =>
   random.chance(0.2) ? "twa" : random.pick([...Object.keys(REDUCERS), "first", "last"]);
+
+/** Returns the points that an aggregation takes. */
+export const takenBy = (name: string, points: readonly Point[]): Point[] =>
+  points.filter(
+    ([, value]) => name === "countall" || Number.isNaN(value) === (name === "countnan"),
+  );
 
 export const startOf = ({ duration, alignment }: Grid, time: number): number =>
   alignment + Math.floor((time - alignment) / duration) * duration;
@@ -81,7 +90,7 @@ function meanHeight(points: readonly Point[], from: number, to: number): number 
   return start === end ? line[0]![1] : sum(areas) / (end - start);
 }
 
-/** Returns the result of one bucket. `points` may reach beyond it. */
+/** Returns the result of one bucket. `points` are those that the aggregation takes, and may reach beyond it. */
 export function bucketValue(
   points: readonly Point[],
   { name, duration }: Grid,
@@ -89,11 +98,13 @@ export function bucketValue(
   { from = 0, to = Infinity, isReversed = false }: Partial<PlainRange> = {},
 ): number {
   const end = start + duration;
+  if (name === "twa" && (rankOf(points, end) === 0 || rankOf(points, start) === points.length))
+    return Number.NaN;
   if (name === "twa") return meanHeight(points, Math.max(start, from), Math.min(end, to));
   if (name === "last")
-    return points[isReversed ? rankOf(points, start) : rankOf(points, end) - 1]![1];
+    return points[isReversed ? rankOf(points, start) : rankOf(points, end) - 1]?.[1] ?? Number.NaN;
   const values = between(points, start, end - 1).map(([, value]) => value);
-  if (values.length === 0 && name !== "sum" && name !== "count") return Number.NaN;
+  if (values.length === 0 && name !== "sum" && !name.startsWith("count")) return Number.NaN;
   return name === "first" ? values.at(isReversed ? -1 : 0)! : REDUCERS[name]!(values);
 }
 
@@ -104,19 +115,24 @@ function bucketsOf(
   grid: Grid,
 ): Point[] {
   const { from, to, offset = 0, showsEmpty } = range;
-  const outer = grid.name === "twa" ? stored : [];
+  const names = grid.name.split(",");
+  const outer = names.includes("twa") ? takenBy("twa", stored) : [];
   const line = [outer[rankOf(outer, from) - 1], ...chosen, outer[rankOf(outer, to + 1)]].filter(
     (point) => point !== undefined,
   );
-  let starts = [...new Set(chosen.map(([time]) => startOf(grid, time)))];
-  if (showsEmpty && line.length > 1 && from <= to) {
+  const inputs = names.map((name) => takenBy(name, name === "twa" ? line : chosen));
+  const taken = names.flatMap((name) => takenBy(name, chosen));
+  let starts = [...new Set(taken.map(([time]) => startOf(grid, time)))].sort((a, b) => a - b);
+  if (showsEmpty && line.length + chosen.length > 1 && from <= to) {
     const first = startOf(grid, Math.max(from, line[0]![0]));
     const length = (startOf(grid, Math.min(to, line.at(-1)![0])) - first) / grid.duration + 1;
     starts = Array.from({ length }, (_, at) => first + at * grid.duration);
   }
   return starts.map((start) => [
     Math.max(0, start) + offset,
-    bucketValue(line, grid, start, range),
+    ...(names.map((name, at) => bucketValue(inputs[at]!, { ...grid, name }, start, range)) as [
+      number,
+    ]),
   ]);
 }
 
@@ -124,9 +140,10 @@ const inOrder = (points: Point[], { isReversed, count }: PlainRange): Point[] =>
   (isReversed ? points.toReversed() : points).slice(0, count);
 
 export function rangeOf(stored: readonly Point[], range: PlainRange): Point[] {
-  const { from, to, times, values: [low, high] = [-Infinity, Infinity], grid } = range;
+  const { from, to, times, values, grid } = range;
   const chosen = between(stored, from, to).filter(
-    ([time, value]) => (times?.includes(time) ?? true) && value >= low && value <= high,
+    ([time, value]) =>
+      (times?.includes(time) ?? true) && (!values || (value >= values[0] && value <= values[1])),
   );
   return inOrder(grid === undefined ? chosen : bucketsOf(stored, chosen, range, grid), range);
 }
@@ -134,10 +151,10 @@ export function rangeOf(stored: readonly Point[], range: PlainRange): Point[] {
 /** GROUPBY: `points` are the results of all series of a group. */
 export function reduced(points: Point[], reducer: string, range: PlainRange): Point[] {
   const results = [...Map.groupBy(points, ([time]) => time)].map(([time, same]): Point => {
-    const values = same.map(([, value]) => value).filter((value) => !Number.isNaN(value));
+    const values = takenBy(reducer, same).map(([, value]) => value);
     return [
       time,
-      values.length > 0 || reducer === "count" ? REDUCERS[reducer]!(values) : Number.NaN,
+      values.length > 0 || reducer.startsWith("count") ? REDUCERS[reducer]!(values) : Number.NaN,
     ];
   });
   return inOrder(
@@ -148,7 +165,9 @@ export function reduced(points: Point[], reducer: string, range: PlainRange): Po
 
 function addBuckets(random: SimRandom, range: PlainRange, span: number): void {
   const { words, from, to } = range;
-  const name = randomAggregation(random);
+  const name = Array.from({ length: random.pick([1, 1, 1, 2, 4]) }, () =>
+    randomAggregation(random),
+  ).join();
   const duration = Math.ceil(span / random.magnitude(1, 200));
   const time = random.below(5000);
   const ends: [Word, number][] = [

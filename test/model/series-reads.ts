@@ -120,15 +120,21 @@ export class SeriesReads {
     }
     const range = this.#someRange(found[0]?.key ?? "", found);
     const words = [range.isReversed ? "TS.MREVRANGE" : "TS.MRANGE", ...range.words, ...ending];
-    if (random.chance(0.5)) return this.#grouped(words, found, range, labels);
+    if (random.chance(0.6) && !range.grid?.name.includes(","))
+      return this.#grouped(words, found, range, labels);
+    const excludesEmpty = random.chance(0.3);
+    if (excludesEmpty) words.splice(-filter.length - 1, 0, "EXCLUDEEMPTY");
     const rows = found.map(
       (each): Entry => [
         ...head(each),
-        ...this.#notes({ aggregators: range.grid ? [range.grid.name] : [] }),
+        ...this.#notes({ aggregators: range.grid?.name.split(",") ?? [] }),
         this.#samples(rangeOf(each.shown(range.wantsLatest), range)),
       ],
     );
-    return [words, this.#entries(rows)];
+    return [
+      words,
+      this.#entries(rows.filter((row) => !excludesEmpty || (row.at(-1) as unknown[]).length > 0)),
+    ];
   }
 
   #grouped(
@@ -143,7 +149,9 @@ export class SeriesReads {
     const rows = [...values].map((value): Entry => {
       const members = found.filter((each) => each.label(name) === value);
       const sources = members.map(({ key }) => key);
-      const points = members.flatMap((each) => rangeOf(each.shown(range.wantsLatest), range));
+      const points = members.flatMap((each) =>
+        rangeOf(each.shown(range.wantsLatest), { ...range, isReversed: false, count: Infinity }),
+      );
       const own: Entry[] = [[name, value]];
       if (this.#protocol === 2) own.push(["__reducer__", reducer], ["__source__", sources.join()]);
       return [
@@ -219,7 +227,10 @@ export class SeriesReads {
   }
 
   #samples(points: readonly Point[]): unknown[] {
-    return points.map(([time, value]) => [time, new Double(value, this.#protocol)]);
+    return points.map(([time, ...values]) => [
+      time,
+      ...values.map((value) => new Double(value, this.#protocol)),
+    ]);
   }
 
   #last(series: PlainSeries, wantsLatest: boolean): unknown {

@@ -38,9 +38,24 @@ export class SeriesWrites {
     return this.#random.between(-100 * scale, 100 * scale) / scale;
   }
 
+  #sampleValue(key: string): number {
+    const isAfterNan = Number.isNaN(this.all.get(key)?.stored.at(-1)?.[1]);
+    return this.#random.chance(isAfterNan ? 0.6 : 0.04) ? Number.NaN : this.#value();
+  }
+
+  #isCertain(key: string, time: number): boolean {
+    return this.all.get(key)?.isChangeCertain(time) ?? true;
+  }
+
+  #repaired(exchange: SeriesExchange): SeriesExchange {
+    for (const series of this.all.values()) series.repair();
+    return exchange;
+  }
+
   #time(key: string, lateShare: number): number {
     const random = this.#random;
-    if (random.chance(lateShare)) return this.someTime(key);
+    const late = random.chance(lateShare) ? this.someTime(key) : undefined;
+    if (late !== undefined && this.#isCertain(key, late)) return late;
     return (
       (this.all.get(key)?.lastTime ?? 0) + (random.chance(0.98) ? 10 : random.magnitude(1, 900))
     );
@@ -97,6 +112,38 @@ export class SeriesWrites {
     ];
   }
 
+  /** Replaces the keys of a group by a series with a retention, and the destinations of its rules. */
+  beginHistory([key, ...others]: readonly string[], retention: number): SeriesExchange[] {
+    const removals = [key!, ...others].map(
+      (each): SeriesExchange => [["DEL", each], this.forget(each)],
+    );
+    this.#ensure(key!, { retention, policy: "last" });
+    return [
+      ...removals,
+      [["TS.CREATE", key!, "RETENTION", retention, "DUPLICATE_POLICY", "LAST"], "OK"],
+      ...others.flatMap((other) => [
+        this.#create(other),
+        this.#createRule(key!, other, retention / 10),
+      ]),
+    ];
+  }
+
+  /** Adds so many samples, corrects some, and takes back a timestamp that is too far ahead. */
+  continueHistory(key: string, count: number): SeriesExchange[] {
+    const series = this.all.get(key)!;
+    const exchanges = [
+      this.#repaired(this.#addMany([key], count, 0.1)),
+      this.#repaired(this.#increase(key)),
+      this.#remove(key),
+    ];
+    const time = series.lastTime + this.#random.magnitude(1, 1e6);
+    return [
+      ...exchanges,
+      [["TS.ADD", key, time, 1], series.add(time, 1)],
+      this.#removeRange(key, time, time),
+    ];
+  }
+
   next(group: readonly string[]): SeriesExchange {
     const random = this.#random;
     const [key, other] = random.shuffle(group) as [string, string];
@@ -115,7 +162,7 @@ export class SeriesWrites {
       [1, () => this.#copy(key, other)],
       [1, () => this.#expireLater(key)],
     ];
-    return choices[random.weighted(choices.map(([weight]) => weight))]![1]();
+    return this.#repaired(choices[random.weighted(choices.map(([weight]) => weight))]![1]());
   }
 
   #create(key: string): SeriesExchange {
@@ -133,7 +180,7 @@ export class SeriesWrites {
 
   #add(key: string): SeriesExchange {
     const [words, settings] = this.#settings(true);
-    const [time, value] = [this.#time(key, 0.5), this.#value()];
+    const [time, value] = [this.#time(key, 0.5), this.#sampleValue(key)];
     const policy = this.#random.chance(0.5) ? this.#random.pick(Object.keys(POLICIES)) : undefined;
     if (policy !== undefined) words.unshift("ON_DUPLICATE", policy);
     return [
@@ -146,7 +193,7 @@ export class SeriesWrites {
     const words: Word[] = ["TS.MADD"];
     const replies = Array.from({ length }, () => {
       const key = this.#random.pick(keys);
-      const [time, value] = [this.#time(key, lateShare), this.#value()];
+      const [time, value] = [this.#time(key, lateShare), this.#sampleValue(key)];
       words.push(key, time, value);
       return this.all.get(key)?.add(time, value) ?? /not a TSDB key/;
     });
@@ -157,7 +204,9 @@ export class SeriesWrites {
     const [words, settings] = this.#settings(true);
     const series = this.#ensure(key, settings);
     const [lastTime, lastValue] = series.points.at(-1) ?? [0, 0];
-    const time = this.#random.pick([lastTime, this.#time(key, 0.2)]);
+    if (Number.isNaN(lastValue)) return [["TS.INCRBY", key, 1], /NaN value/];
+    const time =
+      this.#random.chance(0.5) && this.#isCertain(key, lastTime) ? lastTime : this.#time(key, 0.2);
     const [sign, change] = [this.#random.pick([1, -1]), this.#value() + 0.125];
     return [
       [sign > 0 ? "TS.INCRBY" : "TS.DECRBY", key, change, "TIMESTAMP", time, ...words],
@@ -171,13 +220,18 @@ export class SeriesWrites {
     const to = random.chance(0.3)
       ? random.pick([this.someTime(key), 1e15])
       : from + random.magnitude(1, 5000) - 1;
+    return this.#removeRange(key, from, to);
+  }
+
+  #removeRange(key: string, from: number, to: number): SeriesExchange {
+    if (this.all.get(key)?.isRemovalCertain(from, to) === false) return [["EXISTS", key], 1];
     return [["TS.DEL", key, from, to], this.all.get(key)?.remove(from, to) ?? NO_KEY];
   }
 
-  #createRule(key: string, other: string): SeriesExchange {
+  #createRule(key: string, other: string, samplesMax = 8000): SeriesExchange {
     const random = this.#random;
     const name = randomAggregation(random);
-    const duration = random.pick([10, 7]) * random.magnitude(1, random.pick([30, 8000]));
+    const duration = random.pick([10, 7]) * random.magnitude(1, random.pick([30, samplesMax]));
     const alignment = random.pick([0, random.below(1000)]);
     const words = ["TS.CREATERULE", key, other, "AGGREGATION", name, duration, alignment];
     const [source, destination] = [this.all.get(key), this.all.get(other)];
@@ -211,8 +265,8 @@ export class SeriesWrites {
     const series = this.all.get(key);
     if (series !== undefined) {
       this.forget(other);
-      const { settings, points, expiry } = series;
-      Object.assign(this.#ensure(other, settings), { points: [...points], expiry });
+      const { settings, stored, certainFrom, expiry } = series;
+      Object.assign(this.#ensure(other, settings), { stored: [...stored], certainFrom, expiry });
     }
     return [["COPY", key, other, "REPLACE"], series ? 1 : 0];
   }

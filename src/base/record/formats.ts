@@ -28,6 +28,7 @@ export const FORMATS: readonly FormatRow[] = [
     brings: "tables with names apart from values, or indexes with LANGUAGE, FILTER or SCORE_FIELD",
   },
   { format: 8, since: "0.9.0", brings: "time series" },
+  { format: 9, since: "0.10.0", brings: "NaN in time series" },
 ];
 
 /** Libraries of functions are records of this format. */
@@ -58,6 +59,8 @@ export const CATALOG_CHANGES_FORMAT = 7;
 
 /** Time series and the index of their labels are records of this format. */
 export const SERIES_FORMAT = 8;
+/** Samples that are NaN, and rules that count them, need this format: an older node would compute other results. */
+export const NAN_FORMAT = 9;
 
 /** Returns the latest format that `version` of dkv reads. A text that is no version reads the first format only. */
 export function formatOfVersion(version: string, formats = FORMATS): number {

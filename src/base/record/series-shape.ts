@@ -4,7 +4,7 @@ export const SAMPLE_TIME_MAX = Number.MAX_SAFE_INTEGER;
 /** Bounds of CHUNK_SIZE, which is a multiple of 8. */
 export const SERIES_CHUNK_BYTES = { min: 48, max: 1 << 20 };
 const LABELS_MAX = 256;
-const RULES_MAX = 64;
+export const RULES_MAX = 64;
 const TEXT_BYTES_MAX = 24 * 1024;
 
 /** The numbers are stored, and are those of Redis's files. So are those of DuplicatePolicy. */
@@ -22,6 +22,8 @@ export const Aggregation = {
   "var.p": 11,
   "var.s": 12,
   twa: 13,
+  countnan: 14,
+  countall: 15,
 } as const;
 export type Aggregation = (typeof Aggregation)[keyof typeof Aggregation];
 
@@ -30,6 +32,13 @@ export type DuplicatePolicy = (typeof DuplicatePolicy)[keyof typeof DuplicatePol
 
 export const nameOfAggregation = (aggregation: Aggregation): string =>
   Object.keys(Aggregation)[aggregation - 1]!;
+
+export const aggregationOf = (name: string): Aggregation | undefined =>
+  Object.values(Aggregation)[Object.keys(Aggregation).indexOf(name.toLowerCase())];
+
+/** All other aggregations leave NaN out. */
+export const countsNan = ({ aggregation }: BucketGrid): boolean =>
+  aggregation >= Aggregation.countnan;
 
 export const nameOfPolicy = (policy: DuplicatePolicy): string =>
   Object.keys(DuplicatePolicy)[policy - 1]!;
@@ -57,7 +66,7 @@ export interface BucketGrid {
 export interface BucketState extends BucketGrid {
   /** With an alignment, the first bucket may start before 0. */
   start: number;
-  /** 0 if no bucket is open. */
+  /** Counts the samples that the aggregation takes. With 0 the bucket has no result. */
   count: number;
   main: number;
   second: number;
@@ -65,6 +74,10 @@ export interface BucketState extends BucketGrid {
 
 export interface SeriesRule extends Readonly<BucketState> {
   readonly destination: string;
+  /** For `twa`: the newest sample that is not NaN. */
+  readonly lineEnd?: { readonly time: number; readonly value: number };
+  /** Passes the rule's part of a root's appendix on to the next shape (store/types/series/series-root.ts). */
+  readonly prior?: Float64Array;
 }
 
 export interface SeriesShape {

@@ -1,6 +1,6 @@
 /** Builds a time series of any size from Redis's format (rdb/rdb-series.ts), within a job. */
 
-import { SERIES_FORMAT } from "../../base/record/formats.ts";
+import { NAN_FORMAT, SERIES_FORMAT } from "../../base/record/formats.ts";
 import type { SeriesPart } from "../../rdb/rdb-series.ts";
 import type { Job, Steps } from "../../store/jobs/job.ts";
 import { StagedParts } from "../../store/jobs/staged-parts.ts";
@@ -17,12 +17,15 @@ export function* buildSeries(
   let root: Buffer | undefined;
   for (const part of parts)
     yield () => {
+      if (part.kind === "samples" && part.values.includes(Number.NaN))
+        job.parts.records.raiseFormat(NAN_FORMAT);
       job.selectTarget();
       series.openStaged(job.stagedVersion, root);
       if (part.kind !== "samples") series.reshape(part.shape);
       else
         for (let at = 0; at < part.times.length; at++)
           series.samples.put(part.times[at]!, part.values[at]!);
+      if (part.kind === "end") series.retention.noteImport();
       root = series.saveStaged();
     };
   return { save: (expiry) => staged.publish(root!, expiry) };

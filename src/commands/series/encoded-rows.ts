@@ -1,16 +1,18 @@
 /**
  * Rows as bytes, written and read in the steps of a query. A replica set answers another node in this form:
  *
- *     [slots]\n   then for each row, in the order of the keys:   [key, labels, count]\n   its samples (SeriesRow.pieces)
+ *     [slots]\n   then for each row, in the order of the keys:   [key, labels, count, width, isPart]\n   its samples (SeriesRow.pieces)
+ *
+ * Parts of groups come last. dkv 0.9.0 sends and reads only the first three members.
  *
  * The lines are JSON. Why not one JSON text: it would be made and parsed in one step, however long it is.
  */
 import type { SlotRange } from "../../base/slots/slot-ranges.ts";
 import { ReplyWriter } from "../../resp/reply-writer.ts";
 import {
-  PIECE_BYTES,
-  SAMPLE_BYTES,
+  pieceBytesOf,
   type SeriesRow,
+  sampleBytesOf,
   type TakeRow,
 } from "../../search/labels/series-rows.ts";
 import type { QueryMemory } from "../../search/query/query-memory.ts";
@@ -20,7 +22,13 @@ import { decodeMessage, type SlotAnswer } from "../shared/set-questions.ts";
 const WRITER_BYTES = 32 * 1024;
 const LF = 0x0a;
 
-type RowHead = readonly [key: string, labels: SeriesRow["labels"], count: number];
+type RowHead = readonly [
+  key: string,
+  labels: SeriesRow["labels"],
+  count: number,
+  width?: number,
+  isPart?: boolean,
+];
 
 export interface RowsOfSet extends SlotAnswer {
   readonly bytes: Buffer;
@@ -75,9 +83,9 @@ export function* encodeRowsOfSet(
 ): Steps<Buffer[]> {
   const rows = new EncodedRows(memory);
   rows.writer.rawLatin1(lineOf(slots));
-  yield* eachRow(({ key, labels, count, pieces }) => {
+  yield* eachRow(({ key, labels, count, pieces, width = 1, isPart = false }) => {
     rows.makeRoom();
-    rows.writer.rawLatin1(lineOf([key, labels, count]));
+    rows.writer.rawLatin1(lineOf([key, labels, count, width, isPart]));
     return rows.writeEach(pieces, (piece) => rows.writer.raw(piece));
   });
   const { pieces, last } = rows.end();
@@ -95,12 +103,14 @@ export function decodeRowsOfSet(answer: Buffer): RowsOfSet {
 function* rowsIn({ bytes }: RowsOfSet): Generator<SeriesRow, undefined> {
   for (let end = 0; end < bytes.length; ) {
     const start = bytes.indexOf(LF, end) + 1;
-    const [key, labels, count] = decodeMessage<RowHead>(bytes.subarray(end, start));
+    const [key, labels, count, width = 1, isPart = false] = decodeMessage<RowHead>(
+      bytes.subarray(end, start),
+    );
     const pieces: Buffer[] = [];
-    end = start + count * SAMPLE_BYTES;
-    for (let at = start; at < end; at += PIECE_BYTES)
-      pieces.push(bytes.subarray(at, Math.min(end, at + PIECE_BYTES)));
-    yield { key, labels, count, pieces };
+    end = start + count * sampleBytesOf(width);
+    for (let at = start; at < end; at += pieceBytesOf(width))
+      pieces.push(bytes.subarray(at, Math.min(end, at + pieceBytesOf(width))));
+    yield { key, labels, count, pieces, width, isPart };
   }
 }
 

@@ -24,7 +24,7 @@ import {
   beginEntry,
   replyLabels,
   replyOptional,
-  replySample,
+  replyResults,
   type ShownLabel,
 } from "./series-replies.ts";
 
@@ -56,6 +56,7 @@ function replyNames(reply: ReplyWriter, title: string, names: readonly string[])
 
 export class LabelPlan implements SeriesSelection {
   readonly #options: SeriesOptions;
+  readonly #isReversed: boolean;
   readonly filter: LabelFilter;
   readonly samples: SeriesSelection["samples"];
 
@@ -66,13 +67,19 @@ export class LabelPlan implements SeriesSelection {
     const options = new SeriesOptions(request, isListing ? request.count : isRange ? 3 : 1);
     const filter = isListing ? argumentsOf(request) : options.filter;
     this.#options = options;
-    if (isRange) this.samples = options.rangeAt(1, query === "ts.mrevrange");
-    else this.samples = isListing ? "none" : "last";
+    this.#isReversed = query === "ts.mrevrange";
+    if (!isRange) this.samples = isListing ? "none" : "last";
+    else if (this.isGrouped) this.samples = options.groupedRangeAt(1, this.#isReversed);
+    else this.samples = options.rangeAt(1, this.#isReversed);
     if (filter === undefined)
       throw isRange ? seriesError("missing FILTER argument") : wrongArity(query);
     if (filter.length === 0) throw seriesError("missing labels for filter argument");
     if (!isRange && options.grouping !== undefined) throw wrongArity(query);
     this.filter = new LabelFilter(filter);
+  }
+
+  get isGrouped(): boolean {
+    return this.#options.grouping !== undefined;
   }
 
   get wantsLatest(): boolean {
@@ -85,16 +92,30 @@ export class LabelPlan implements SeriesSelection {
     return selectedLabels?.includes(name) ?? hasAllLabels;
   };
 
+  #groups(memory: QueryMemory): SeriesGroups {
+    const range = { ...(this.samples as SampleRange), isReversed: this.#isReversed };
+    return new SeriesGroups(this.#options.grouping!, range, memory);
+  }
+
+  /** Passes on the rows without their samples, and then the parts of their groups. REQUIRES: isGrouped. */
+  *reduce(eachRow: (take: TakeRow) => Steps, memory: QueryMemory, take: TakeRow): Steps {
+    const groups = this.#groups(memory);
+    yield* eachRow(function* (row) {
+      yield* groups.add(row);
+      yield* take({ ...row, count: 0, pieces: [] });
+    });
+    yield* groups.eachPart(take);
+  }
+
   *answer(
     eachRow: (take: TakeRow) => Steps,
     memory: QueryMemory,
     protocol: 2 | 3,
   ): Steps<WriteReply> {
     const rows = new EncodedRows(memory, protocol);
-    const { grouping } = this.#options;
-    if (grouping === undefined) yield* eachRow((row) => this.#add(rows, row));
+    if (!this.isGrouped) yield* eachRow((row) => this.#add(rows, row));
     else {
-      const groups = new SeriesGroups(grouping, this.samples as SampleRange, memory);
+      const groups = this.#groups(memory);
       yield* eachRow((row) => groups.add(row));
       yield* groups.each((row, sources) => this.#add(rows, row, sources));
     }
@@ -110,6 +131,7 @@ export class LabelPlan implements SeriesSelection {
   *#add(rows: EncodedRows, row: SeriesRow, sources?: GroupSources): Steps {
     const { samples } = this;
     const { writer } = rows;
+    if (row.count === 0 && typeof samples === "object" && this.#options.excludesEmpty) return;
     rows.makeRoom();
     rows.count++;
     if (samples === "none") writer.bulkLatin1(row.key);
@@ -122,7 +144,7 @@ export class LabelPlan implements SeriesSelection {
       writer.array(row.count);
     }
     yield* rows.writeEach(row.pieces, (piece) =>
-      eachSample(piece, (time, value) => replySample(writer, time, value)),
+      eachSample(row, piece, (time, values) => replyResults(writer, time, values)),
     );
   }
 
@@ -140,11 +162,7 @@ export class LabelPlan implements SeriesSelection {
   #beginRange(writer: ReplyWriter, row: SeriesRow, { buckets }: SampleRange): void {
     this.#begin(writer, row, writer.protocol === 3 ? 3 : 2);
     if (writer.protocol === 3)
-      replyNames(
-        writer,
-        "aggregators",
-        buckets === undefined ? [] : [nameOfAggregation(buckets.aggregation)],
-      );
+      replyNames(writer, "aggregators", buckets?.aggregations.map(nameOfAggregation) ?? []);
   }
 
   *#beginGroup(rows: EncodedRows, row: SeriesRow, sources: GroupSources): Steps {

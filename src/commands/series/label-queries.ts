@@ -2,11 +2,12 @@
  * TS.QUERYINDEX, TS.MGET, TS.MRANGE and TS.MREVRANGE, on one replica set or on all (shared/set-questions.ts):
  *
  *     TS._READ arguments… command        answers the rows of a set (encoded-rows.ts)
+ *     TS._READ arguments… command parts  the same with parts of groups in place of samples; since dkv 0.10.0
  *
- * The client's node checks the user's rights, and makes the groups.
+ * The client's node checks the user's rights, and completes the groups.
  */
 
-import { SERIES_FORMAT } from "../../base/record/formats.ts";
+import { NAN_FORMAT, SERIES_FORMAT } from "../../base/record/formats.ts";
 import { CommandError, Refusal } from "../../base/reply-errors.ts";
 import { hasSlot } from "../../base/slots/slot-ranges.ts";
 import { inSteps } from "../../execution/command-steps.ts";
@@ -32,6 +33,7 @@ import {
 import { decodeRowsOfSet, encodeRowsOfSet, mergeRowsOfSets, NO_SLOTS } from "./encoded-rows.ts";
 import { LABEL_QUERIES, LabelPlan, type LabelQuery } from "./label-plans.ts";
 
+const PARTS = "parts";
 const SLOTS_MOVE = new Refusal("TRYAGAIN slots are moving");
 const NOT_UPGRADED = new CommandError(
   "ERR TSDB: a node of the cluster is too old for time series: upgrade it first",
@@ -71,9 +73,11 @@ function rowsHere(context: CommandContext, plan: LabelPlan): RowSource {
   };
 }
 
-function rowsOfSets(context: CommandContext, query: LabelQuery): RowSource {
+function rowsOfSets(context: CommandContext, query: LabelQuery, plan: LabelPlan): RowSource {
   if (hasWriterBefore(context, SERIES_FORMAT)) throw NOT_UPGRADED;
-  const words = ["TS._READ", ...argumentsOf(context.request), query].map((word) =>
+  const wantsParts = plan.isGrouped && !hasWriterBefore(context, NAN_FORMAT);
+  const ending = wantsParts ? [query, PARTS] : [query];
+  const words = ["TS._READ", ...argumentsOf(context.request), ...ending].map((word) =>
     Buffer.from(word, "latin1"),
   );
   const askOnce = async () => (await askWriters(context, words)).map(decodeRowsOfSet);
@@ -96,12 +100,12 @@ function* answer(context: CommandContext, query: LabelQuery): Steps {
   const plan = new LabelPlan(query, request);
   const source = isAnsweredHere(context, NOT_NESTED)
     ? rowsHere(context, plan)
-    : rowsOfSets(context, query);
+    : rowsOfSets(context, query, plan);
   const mayRead = client.user.readableKeysIn(commandOf(request)!, request);
   const { protocol } = reply;
   const ifReadable = (take: TakeRow): TakeRow =>
     function* (row) {
-      if (mayRead(row.key)) yield* take(row);
+      if (row.isPart === true || mayRead(row.key)) yield* take(row);
       // A sum without some of its series would be silently wrong.
       else if (plan.samples !== "none") throw NO_RIGHTS;
     };
@@ -118,9 +122,15 @@ function* answerNode(context: CommandContext): Steps {
   requireNode(context);
   const { store } = context;
   const request = context.request.clone();
+  const wantsParts = request.latin1(request.count - 1) === PARTS;
+  if (wantsParts) request.count--;
   const query = request.latin1(--request.count) as LabelQuery;
   const slots = servedSlots(context);
-  const each = ownRows(context, new LabelPlan(query, request), (slot) => hasSlot(slots, slot));
+  const plan = new LabelPlan(query, request);
+  const own = ownRows(context, plan, (slot) => hasSlot(slots, slot));
+  const each: RowSource["each"] = wantsParts
+    ? (memory, take) => plan.reduce((add) => own(memory, add), memory, take)
+    : own;
   let mayLackRows = false;
   const found = yield* runQuery(context, {
     timeoutMs: Infinity,

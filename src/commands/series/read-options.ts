@@ -1,5 +1,5 @@
 /** The options of TS.RANGE, TS.MRANGE and TS.MGET, in any order. As in Redis, other words are ignored. */
-import { Aggregation, type BucketGrid, SAMPLE_TIME_MAX } from "../../base/record/series-shape.ts";
+import { Aggregation, SAMPLE_TIME_MAX } from "../../base/record/series-shape.ts";
 import { isWord } from "../../execution/arguments.ts";
 import type { Request } from "../../resp/request.ts";
 import type { SeriesGrouping } from "../../search/labels/series-groups.ts";
@@ -20,7 +20,9 @@ const SELECTED_LABELS_MAX = 256;
 /** The share of a bucket that is before the time of its result. */
 const BUCKET_TIMES = { "-": 0, start: 0, low: 0, "~": 0.5, mid: 0.5, "+": 1, end: 1, high: 1 };
 const AFTER_LIST =
-  /^(withlabels|selected_labels|aggregation|align|groupby|filter(_by_ts|_by_value)?|count|latest)$/i;
+  /^(withlabels|selected_labels|aggregation|align|groupby|filter(_by_ts|_by_value)?|count)$/i;
+/** As the first word of a list these are names. */
+const FLAGS_AFTER_LIST = /^(latest|excludeempty)$/i;
 const NO_REDUCERS: readonly Aggregation[] = [Aggregation.first, Aggregation.last, Aggregation.twa];
 
 export class SeriesOptions {
@@ -29,7 +31,7 @@ export class SeriesOptions {
   #count = Infinity;
   #times: number[] | undefined = undefined;
   #values: SampleRange["values"] = undefined;
-  #grid: Omit<BucketGrid, "alignment"> | undefined = undefined;
+  #grid: Pick<RangeBuckets, "aggregations" | "duration"> | undefined = undefined;
   /** The index of ALIGN's value, or 0. */
   #alignmentAt = 0;
   #bucketShare: number | undefined = undefined;
@@ -50,6 +52,10 @@ export class SeriesOptions {
 
   get wantsLatest(): boolean {
     return this.#flags.has("latest");
+  }
+
+  get excludesEmpty(): boolean {
+    return this.#flags.has("excludeempty");
   }
 
   get hasAllLabels(): boolean {
@@ -78,7 +84,9 @@ export class SeriesOptions {
   #list(): string[] {
     const request = this.#request;
     const words: string[] = [];
-    while (this.#at < request.count && !AFTER_LIST.test(request.latin1(this.#at)))
+    const isOption = (word: string) =>
+      AFTER_LIST.test(word) || (words.length > 0 && FLAGS_AFTER_LIST.test(word));
+    while (this.#at < request.count && !isOption(request.latin1(this.#at)))
       words.push(request.latin1(this.#at++));
     return words;
   }
@@ -145,6 +153,16 @@ export class SeriesOptions {
     };
   }
 
+  /** As rangeAt(), for the series of a group. Its reversed rows have the same values as the others. */
+  groupedRangeAt(index: number, isReversed: boolean): SampleRange {
+    // Sums round by their order, so only COUNT is worth reading backward.
+    const { buckets, ...range } = this.rangeAt(index, isReversed && this.#count < Infinity);
+    if (this.excludesEmpty) throw seriesError("EXCLUDEEMPTY is not allowed with GROUPBY");
+    if (buckets !== undefined && buckets.aggregations.length > 1)
+      throw seriesError("GROUPBY is not allowed when multiple aggregators are specified");
+    return { ...range, buckets: buckets && { ...buckets, isByTime: true } };
+  }
+
   #buckets(index: number): RangeBuckets | undefined {
     const grid = this.#grid;
     if (grid === undefined && this.#alignmentAt > 0)
@@ -154,6 +172,7 @@ export class SeriesOptions {
         ...grid,
         alignment: this.#alignmentAt === 0 ? 0 : this.#alignment(index),
         offset: Math.floor(grid.duration * (this.#bucketShare ?? 0)),
+        isByTime: false,
         showsEmpty: this.#flags.has("empty"),
       }
     );

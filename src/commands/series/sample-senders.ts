@@ -2,10 +2,12 @@
  * The rules for a sample, by its sender. A client is told of every refusal. A feed repeats the commands of a source, which has decided
  * already, so it stops only where dkv would end up with other samples than the source.
  */
+
 import { SAMPLE_TIME_MAX } from "../../base/record/series-shape.ts";
 import { CommandError, Refusal } from "../../base/reply-errors.ts";
 import { isWord } from "../../execution/arguments.ts";
 import type { CommandContext } from "../../execution/handler.ts";
+import type { RefusedOutcome } from "../../store/types/series/series.ts";
 import { LATE_TIME, seriesError } from "./series-arguments.ts";
 
 /** The time of a sample, or the reason why it was not added. */
@@ -18,20 +20,22 @@ interface SampleSender {
   /** Returns the time for an increment. Throws if it must not be added. */
   timeOfIncrement(time: number, lastTime: number): number;
   allowsTotal(value: number): boolean;
-  /** Answers a sample of TS.MADD with a bad time or value. Its key is argument `index`. */
-  answerBad(context: CommandContext, index: number, error: CommandError): SampleAnswer;
-  answerRefused(
-    context: CommandContext,
-    outcome: "blocked" | "too old",
-    time: number,
-  ): SampleAnswer;
+  /** Answers a sample of TS.MADD with a bad time or value. */
+  answerBad(context: CommandContext, error: CommandError): SampleAnswer;
+  answerRefused(context: CommandContext, outcome: RefusedOutcome, time: number): SampleAnswer;
 }
 
 const TOO_OLD = seriesError("Timestamp is older than retention");
 const BLOCKED = seriesError(
   "Error at upsert, update is not supported when DUPLICATE_POLICY is set to BLOCK mode",
 );
-const NAN_WORDS = ["nan", "-nan", "+nan"];
+const REFUSALS: Readonly<Record<RefusedOutcome, CommandError>> = {
+  blocked: BLOCKED,
+  "mixed with NaN": new CommandError(
+    `${BLOCKED.reply}, or either current or new value is NaN and DUPLICATE_POLICY is MAX/MIN/SUM`,
+  ),
+  "too old": TOO_OLD,
+};
 const UNKNOWN_POLICY = seriesError(
   "a duplicate sample in a series without a policy: set ts-duplicate-policy to the source's default",
 );
@@ -46,8 +50,8 @@ const CLIENT: SampleSender = {
     return time;
   },
   allowsTotal: Number.isFinite,
-  answerBad: (_context, _index, error) => error,
-  answerRefused: (_context, outcome) => (outcome === "blocked" ? BLOCKED : TOO_OLD),
+  answerBad: (_context, error) => error,
+  answerRefused: (_context, outcome) => REFUSALS[outcome],
 };
 
 /** Throws a Refusal unless the feed is lenient, since an error within TS.MADD's reply would not stop it. */
@@ -65,10 +69,9 @@ const FEED: SampleSender = {
   // Redis passes an increment on without its time, and its clock may be ahead.
   timeOfIncrement: Math.max,
   allowsTotal: (value) => !Number.isNaN(value),
-  answerBad(context, index, error) {
+  answerBad(context, error) {
     // The source may hold such a sample.
-    if (error === LATE_TIME || NAN_WORDS.some((word) => isWord(context.request, index + 2, word)))
-      stopStrictFeed(context, error);
+    if (error === LATE_TIME) stopStrictFeed(context, error);
     // The feeder has counted the sample (migration/psync/series-obstacles.ts), or the source has refused it, too.
     return 0;
   },

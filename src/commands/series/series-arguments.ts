@@ -6,7 +6,8 @@
  */
 import { KEY_BYTES_MAX } from "../../base/record/record.ts";
 import {
-  Aggregation,
+  type Aggregation,
+  aggregationOf,
   DEFAULT_SHAPE,
   DuplicatePolicy,
   excessOf,
@@ -27,6 +28,8 @@ import { compareRelease } from "../shared/source-release.ts";
 export const seriesError = (text: string): CommandError => new CommandError(`ERR TSDB: ${text}`);
 
 const ARGUMENTS_MAX = 2048;
+const AGGREGATIONS_MAX = 16;
+const NAN_WORDS = ["nan", "-nan", "+nan"];
 const REQUEST_BYTES_MAX = 1 << 20;
 const { min: CHUNK_BYTES_MIN, max: CHUNK_BYTES_MAX } = SERIES_CHUNK_BYTES;
 const LONG_KEY = new CommandError(KEY_TOO_LONG);
@@ -87,13 +90,17 @@ export const sampleTimeAt = (
   return time < 0 ? NEGATIVE_TIME : BAD_TIME;
 };
 
+const isNanAt = (request: Request, index: number): boolean =>
+  NAN_WORDS.some((word) => isWord(request, index, word));
+
 export const sampleValueAt = (
   { request, client }: CommandContext,
   index: number,
 ): number | CommandError => {
   const value = numberAt(request, index);
+  if (Number.isNaN(value)) return isNanAt(request, index) ? value : BAD_VALUE;
   // An import also brings the sums that have overflowed.
-  return Number.isFinite(value) || (client.isFeed && !Number.isNaN(value)) ? value : BAD_VALUE;
+  return Number.isFinite(value) || client.isFeed ? value : BAD_VALUE;
 };
 
 /** Reads the two ends of a range from argument `index` on. */
@@ -148,13 +155,22 @@ export const policyOption = (
 export const aggregationAt = (
   request: Request,
   index: number,
-): { aggregation: Aggregation; duration: number } => {
-  const aggregation = choiceAt(request, index, Aggregation);
+): { aggregations: Aggregation[]; duration: number } => {
   const duration = wholeAt(request, index + 1);
   if (Number.isNaN(duration)) throw unparsed("AGGREGATION");
-  if (aggregation === undefined) throw seriesError("Unknown aggregation type");
+  requireShort(request);
+  const aggregations = request
+    .latin1(index)
+    .split(",", AGGREGATIONS_MAX + 1)
+    .map((name, at, { length }) => {
+      if (name === "" && length > 1) throw seriesError("Empty aggregation type in list");
+      if (at === AGGREGATIONS_MAX) throw seriesError("Too many aggregation types");
+      const aggregation = aggregationOf(name);
+      if (aggregation === undefined) throw seriesError("Unknown aggregation type");
+      return aggregation;
+    });
   if (duration <= 0) throw seriesError("bucketDuration must be greater than zero");
-  return { aggregation, duration: Math.min(duration, SAMPLE_TIME_MAX) };
+  return { aggregations, duration: Math.min(duration, SAMPLE_TIME_MAX) };
 };
 
 type ReadSetting = (request: Request, index: number) => Partial<SeriesShape>;

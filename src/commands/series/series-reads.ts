@@ -12,7 +12,7 @@ import { jobSteps, keyAt, LongReply } from "../shared/long-replies.ts";
 import { rulesAt } from "../shared/series-links.ts";
 import { SeriesOptions } from "./read-options.ts";
 import { seriesError, seriesForRead, wrongArity } from "./series-arguments.ts";
-import { replySample } from "./series-replies.ts";
+import { replyResults, replySample } from "./series-replies.ts";
 
 /** A sample is slow to format, so a step ends after fewer bytes than usual. */
 const STEP_BYTES = 32 * 1024;
@@ -24,6 +24,11 @@ class SampleReply extends LongReply implements SampleOutlet {
 
   add(time: number, value: number): void {
     replySample(this.writer, time, value);
+    this.count++;
+  }
+
+  addSeveral(time: number, values: readonly number[]): void {
+    replyResults(this.writer, time, values);
     this.count++;
   }
 }

@@ -43,6 +43,17 @@ function replyShort(reply: ReplyWriter, value: number): boolean {
 export function replySample(reply: ReplyWriter, time: number, value: number): void {
   reply.array(2);
   reply.integer(time);
+  replyValue(reply, value);
+}
+
+/** Writes a time with the results of all its aggregations. */
+export function replyResults(reply: ReplyWriter, time: number, values: readonly number[]): void {
+  reply.array(1 + values.length);
+  reply.integer(time);
+  for (const value of values) replyValue(reply, value);
+}
+
+function replyValue(reply: ReplyWriter, value: number): void {
   if (replyShort(reply, value)) return;
   if (reply.protocol === 2) reply.simple(statusOf(value));
   else reply.double(Number.isNaN(value) ? "nan" : formatShortest(value));

@@ -63,7 +63,10 @@ function* adoptShape(context: CommandContext): Steps {
   ensure(last === undefined || last.time === lastTime);
   const rules = rulesAt(context, 1);
   rules.change({ ...shape, isCompressed });
-  if (last === undefined && lastTime >= 0) yield* rules.repair(lastTime, lastTime);
+  const series = rules.open();
+  series.retention.noteImport();
+  series.save();
+  if (last === undefined) yield* rules.computeOpen();
   context.reply.ok();
 }
 
@@ -87,11 +90,16 @@ function changeSettings(context: CommandContext): void {
 function createRule(context: CommandContext): void {
   const { request, reply } = context;
   if (request.count > 7 || !isWord(request, 3, "aggregation")) throw wrongArity("ts.createrule");
-  const grid = aggregationAt(request, 4);
+  const { aggregations, duration } = aggregationAt(request, 4);
+  if (aggregations.length > 1)
+    throw seriesError("CREATERULE requires exactly one aggregation type");
   const alignment = request.count === 7 ? wholeAt(request, 6) : 0;
   if (!(alignment >= 0 && alignment <= SAMPLE_TIME_MAX)) throw unparsed("alignTimestamp");
   if (!keysFit(context, 1, 3, 1)) return;
-  const rule = { ...new Bucket({ ...grid, alignment }), destination: request.latin1(2) };
+  const rule = {
+    ...new Bucket({ aggregation: aggregations[0]!, duration, alignment }),
+    destination: request.latin1(2),
+  };
   if (rule.destination === request.latin1(1))
     throw seriesError("the source key and destination key should be different");
   existingSeries(context, 1);

@@ -8,10 +8,11 @@ import { DuplicatePolicy } from "../../base/record/series-shape.ts";
 import { isSameKey, keysFit } from "../../execution/arguments.ts";
 import { inSteps } from "../../execution/command-steps.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
+import { sortedInSteps } from "../../search/labels/sort-steps.ts";
 import type { Steps } from "../../store/jobs/job.ts";
-import { Bucket } from "../../store/types/series/bucket.ts";
 import type { AddOutcome } from "../../store/types/series/series.ts";
-import { rulesAt } from "../shared/series-links.ts";
+import { rulesAt, warnOfDistantRule } from "../shared/series-links.ts";
+import { createDestinations } from "./compaction-policy.ts";
 import { type SampleAnswer, senderOf } from "./sample-senders.ts";
 import {
   afterOption,
@@ -33,16 +34,20 @@ const SAMPLE_WORDS = 3;
 const STEP_SAMPLES = 64;
 const NO_SERIES = seriesError("the key is not a TSDB key");
 const BAD_CHANGE = seriesError("invalid increase/decrease value");
+const NAN_CHANGE = seriesError("cannot increment/decrement NaN value");
 const BEYOND_RETENTION = seriesError(
   "When a series has compactions, deleting samples or compaction buckets beyond the series retention period is not possible",
 );
+
+/** The times of the late samples of TS.MADD, by key. `index` is an argument with that key. */
+type LateSamples = Map<string, { readonly index: number; readonly times: number[] }>;
 
 const valid = (answer: SampleAnswer): number => {
   if (typeof answer === "number") return answer;
   throw answer;
 };
 
-const isChange = (outcome: AddOutcome | undefined) => outcome === "appended" || outcome === "late";
+const isChange = (outcome: AddOutcome | undefined) => outcome === "added" || outcome === "late";
 
 const answerOf = (context: CommandContext, outcome: AddOutcome, time: number): SampleAnswer => {
   if (isChange(outcome)) return time;
@@ -57,16 +62,15 @@ const policyOf = (context: CommandContext): DuplicatePolicy =>
 const save = (context: CommandContext, index: number): void => {
   const { series } = context.store;
   series.save();
-  if (series.closed.length > 0) rulesAt(context, index).writeClosed();
+  if (series.outputs.length === 0) return;
+  const distantCount = rulesAt(context, index).writeOutputs();
+  if (distantCount === 0) return;
+  context.server.statistics.crossSlotResults += distantCount;
+  warnOfDistantRule(context, index);
 };
 
-function* repairThenReply(
-  context: CommandContext,
-  from: number,
-  to: number,
-  answer: number,
-): Steps {
-  yield* rulesAt(context, 1).repair(from, to);
+function* repairThenReply(context: CommandContext, repair: Steps, answer: number): Steps {
+  yield* repair;
   context.reply.integer(answer);
 }
 
@@ -81,14 +85,17 @@ const addOne = (
   const outcome = series.add(time, value, policy);
   const answer = valid(answerOf(context, outcome, time));
   if (isChange(outcome)) save(context, 1);
-  if (outcome === "late" && series.root.ruleCount > 0)
-    return repairThenReply(context, time, time, answer);
+  if (outcome === "late")
+    return repairThenReply(context, rulesAt(context, 1).repair([time]), answer);
   context.reply.integer(answer);
   return undefined;
 };
 
-const create = (context: CommandContext, first: number): void =>
-  context.store.series.reshape(newShape(context, first));
+const create = (context: CommandContext, first: number): void => {
+  const shape = newShape(context, first);
+  const rules = createDestinations(context, shape);
+  context.store.series.reshape({ ...shape, rules });
+};
 
 const add = (context: CommandContext): Steps | undefined => {
   const value = valid(sampleValueAt(context, 3));
@@ -106,6 +113,7 @@ const increase = (context: CommandContext, sign: 1 | -1): Steps | undefined => {
   const sender = senderOf(context);
   const series = selectSeries(context, 1).open();
   const value = series.root.lastValue + sign * numberAt(request, 2);
+  if (Number.isNaN(series.root.lastValue)) throw NAN_CHANGE;
   if (!sender.allowsTotal(value)) throw BAD_CHANGE;
   const index = afterOption(request, 3, "timestamp");
   if (index === request.count) throw BAD_TIME;
@@ -125,8 +133,8 @@ const addAt = (
   const sender = senderOf(context);
   const value = sampleValueAt(context, index + 2);
   const time = sampleTimeAt(context, index + 1);
-  if (typeof value !== "number") answers.push(sender.answerBad(context, index, value));
-  else if (typeof time !== "number") answers.push(sender.answerBad(context, index, time));
+  if (typeof value !== "number") answers.push(sender.answerBad(context, value));
+  else if (typeof time !== "number") answers.push(sender.answerBad(context, time));
   else if (!series.exists) answers.push(NO_SERIES);
   else {
     const own = sender.timeOf(context, index + 1, time);
@@ -137,26 +145,32 @@ const addAt = (
   return undefined;
 };
 
-/** Adds the next samples of one key, with one save. Returns true if the rules need a repair for the last one. */
-const addOfKey = (context: CommandContext, first: number, answers: SampleAnswer[]): boolean => {
+/** Adds the next samples of one key, with one save. */
+const addOfKey = (
+  context: CommandContext,
+  first: number,
+  answers: SampleAnswer[],
+  late: LateSamples,
+): void => {
   const { request } = context;
   const series = selectSeries(context, first);
   const end = Math.min(request.count, first + STEP_SAMPLES * SAMPLE_WORDS);
+  let times = late.size === 0 ? undefined : late.get(request.latin1(first))?.times;
   let isChanged = false;
-  let needsRepair = false;
   series.tryOpen();
   if (series.dependsOnSource) rulesAt(context, first).openForAdd();
-  for (
-    let at = first;
-    at < end && !needsRepair && isSameKey(context, first, at);
-    at += SAMPLE_WORDS
-  ) {
+  series.awaitsRepair = times !== undefined;
+  for (let at = first; at < end && isSameKey(context, first, at); at += SAMPLE_WORDS) {
     const outcome = addAt(context, at, answers);
     isChanged ||= isChange(outcome);
-    needsRepair = outcome === "late" && series.root.ruleCount > 0;
+    if (outcome !== "late") continue;
+    if (times === undefined) {
+      times = [];
+      late.set(request.latin1(first), { index: first, times });
+    }
+    times.push(answers.at(-1) as number);
   }
   if (isChanged) save(context, first);
-  return needsRepair;
 };
 
 function* addMany(context: CommandContext): Steps {
@@ -164,19 +178,19 @@ function* addMany(context: CommandContext): Steps {
   if ((count - 1) % SAMPLE_WORDS !== 0) throw wrongArity("ts.madd");
   if (!keysFit(context, 1, count, SAMPLE_WORDS)) return;
   const answers: SampleAnswer[] = [];
+  const late: LateSamples = new Map();
   for (
     let index = 1, stepEnd = STEP_SAMPLES;
     index < count;
     index = 1 + answers.length * SAMPLE_WORDS
   ) {
-    if (addOfKey(context, index, answers)) {
-      const time = answers.at(-1) as number;
-      yield* rulesAt(context, index).repair(time, time);
-    }
+    addOfKey(context, index, answers, late);
     if (answers.length < stepEnd) continue;
     stepEnd = answers.length + STEP_SAMPLES;
     yield;
   }
+  for (const { index, times } of late.values())
+    yield* rulesAt(context, index).repair(yield* sortedInSteps(times, (time) => time));
   const { reply } = context;
   reply.array(answers.length);
   for (const answer of answers)
@@ -186,16 +200,15 @@ function* addMany(context: CommandContext): Steps {
 
 const remove = (context: CommandContext): Steps | undefined => {
   const { from, to } = boundsAt(context.request, 2);
-  const { keptFrom } = existingSeries(context, 1).samples;
-  const { rules } = rulesAt(context, 1).linkedShape();
-  if (keptFrom > 0 && rules.some((rule) => new Bucket(rule).startOf(from) < keptFrom))
-    throw BEYOND_RETENTION;
+  existingSeries(context, 1);
+  const rules = rulesAt(context, 1);
+  if (!rules.canRemove(from, to, !context.client.isFeed)) throw BEYOND_RETENTION;
   const series = existingSeries(context, 1);
   const { lastTime } = series.root;
   const count = series.remove(from, to);
   if (count === 0) return void context.reply.integer(0);
   series.save();
-  return repairThenReply(context, from, Math.min(to, lastTime), count);
+  return repairThenReply(context, rules.repairRemoval(from, to, lastTime), count);
 };
 
 export const SERIES_WRITE_HANDLERS: Handlers = {

@@ -23,7 +23,7 @@ export function rulesAt(context: CommandContext, index: number): SeriesRules {
 }
 
 /**
- * Logs that the restored series at argument `index` has a rule across slots, at most once a minute. Why no error: Redis restores a
+ * Logs that the series at argument `index` has a rule across slots, at most once a minute. Why RESTORE has no error: Redis restores a
  * series under any name, and a client cannot take a rule out of a payload.
  */
 export function warnOfDistantRule(context: CommandContext, index: number): void {
@@ -38,6 +38,6 @@ export function warnOfDistantRule(context: CommandContext, index: number): void 
   );
   server.logger.warn(
     { key, destination },
-    "a restored rule between two slots has no effect: give both keys one {tag}, and repeat TS.CREATERULE",
+    "a rule between two slots has no effect: give both keys one {tag}, and repeat TS.CREATERULE",
   );
 }

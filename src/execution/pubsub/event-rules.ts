@@ -162,8 +162,11 @@ function samples(eventClass: EventClass, name: string, step = Infinity): EventRu
   return (command) => {
     const keys: string[] = [];
     for (let at = 1; at < command.request.count; at += step) keys.push(command.word(at));
-    const changed = new Set(command.written);
-    for (const key of changed.difference(new Set(keys))) command.emit("d", "ts.add:dest", key);
+    const own = new Set(keys);
+    // ts-compaction-policy creates empty destinations before their source.
+    const first = command.written.findIndex((key) => own.has(key));
+    const changed = new Set(command.written.slice(Math.max(0, first)));
+    for (const key of changed.difference(own)) command.emit("d", "ts.add:dest", key);
     for (const key of keys) if (changed.has(key)) command.emit(eventClass, name, key);
   };
 }

@@ -47,6 +47,8 @@ export class Statistics {
   /** Commands of a plain cluster that a sharded one would refuse (sharding-obstacles.ts). */
   crossSlotCommands = 0;
   otherDatabaseCommands = 0;
+  /** Results of rules of time series that were not written, since their destination is in another slot. */
+  crossSlotResults = 0;
   /** Calls of AUTH and HELLO with a wrong password. */
   /** Refusals for a wrong password or for lack of rights. */
   denied = { auth: 0, command: 0, key: 0, channel: 0 };
@@ -132,6 +134,7 @@ export class Statistics {
     this.loop = new LoopDelays();
     this.commands = 0;
     this.crossSlotCommands = 0;
+    this.crossSlotResults = 0;
     this.otherDatabaseCommands = 0;
     this.connections = 0;
     this.rejectedConnections = 0;

@@ -253,6 +253,7 @@ const BY_LABELS = [
 ];
 const RANGES = [
   ...SAMPLES,
+  optional(token("excludeempty")),
   ...BY_LABELS,
   option(block("groupby", text("label"), named(text("reduce")))),
 ];

@@ -228,4 +228,5 @@ export const DKV_COUNTERS: readonly FieldMetric[] = table(`
   cluster_scattered_commands       dkv_cluster_scattered_commands_total
   cluster_cross_slot_commands      dkv_cluster_cross_slot_commands_total
   cluster_other_database_commands  dkv_cluster_other_database_commands_total
+  cluster_rule_results_dropped     dkv_cluster_rule_results_dropped_total
 `);

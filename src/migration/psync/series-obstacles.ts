@@ -12,7 +12,7 @@ import {
 } from "../../base/record/series-shape.ts";
 import { keySlotOf, type SlotHash } from "../../base/slots/slot.ts";
 import { type Obstacles, shownKey } from "../../rdb/obstacles.ts";
-import { LATE_SAMPLE, NAN_SAMPLE, UNKNOWN_AGGREGATION } from "../../rdb/series-rules.ts";
+import { LATE_SAMPLE, UNKNOWN_AGGREGATION } from "../../rdb/series-rules.ts";
 import type { EncodedCommand } from "./encoded-command.ts";
 
 const SAMPLE_WORDS = 3;
@@ -37,12 +37,6 @@ const timeProblem = (words: EncodedCommand, at: number): string | undefined => {
   return Number(words.lower(at)) > SAMPLE_TIME_MAX ? LATE_SAMPLE.reason : undefined;
 };
 
-const sampleProblem = (words: EncodedCommand, keyAt: number): string | undefined => {
-  const at = keyAt + 2;
-  if (words.is(at, "nan") || words.is(at, "-nan") || words.is(at, "+nan")) return NAN_SAMPLE.reason;
-  return timeProblem(words, keyAt + 1);
-};
-
 /** Returns an index beyond the last word if the option is missing. */
 const after = (words: EncodedCommand, option: string): number => {
   let at = 2;
@@ -60,7 +54,7 @@ const labelsProblem = (words: EncodedCommand): string | undefined => {
 
 const problemOf = (words: EncodedCommand, linkHash: SlotHash | undefined): string | undefined => {
   if (words.count < 3) return undefined;
-  if (words.is(0, "ts.add")) return sampleProblem(words, 1) ?? labelsProblem(words);
+  if (words.is(0, "ts.add")) return timeProblem(words, 2) ?? labelsProblem(words);
   if (words.is(0, "ts.incrby") || words.is(0, "ts.decrby"))
     return timeProblem(words, after(words, "timestamp")) ?? labelsProblem(words);
   if (words.is(0, "ts.deleterule")) return whyNoLink(words.word(1), words.word(2), linkHash);
@@ -83,7 +77,7 @@ export const admitSeriesCommand = (
     return reason === undefined;
   }
   for (let at = 1; at < words.count; at += SAMPLE_WORDS) {
-    const reason = sampleProblem(words, at);
+    const reason = timeProblem(words, at + 1);
     if (reason !== undefined)
       obstacles.meet({ kind: "modules", reason, key: words.word(at), database });
   }

@@ -1,4 +1,9 @@
-/** GROUPBY: the series with one value of a label become one row. Each time has the reduction of their values at that time. */
+/**
+ * GROUPBY: the series with one value of a label become one row. Each time has the reduction of their values at that time.
+ *
+ * In a sharded cluster each replica set reduces its own series. It sends their rows without samples, and then its part of each
+ * group: a row whose values are the numbers of a bucket (Bucket.save).
+ */
 
 import type { Aggregation } from "../../base/record/series-shape.ts";
 import type { Steps } from "../../store/jobs/job.ts";
@@ -6,7 +11,7 @@ import { Bucket } from "../../store/types/series/bucket.ts";
 import type { SampleRange } from "../../store/types/series/range-reader.ts";
 import { OBJECT_BYTES, type QueryMemory } from "../query/query-memory.ts";
 import { labelOf } from "./label-filter.ts";
-import { eachSample, RowSamples, type SeriesRow } from "./series-rows.ts";
+import { eachSample, RowSamples, type SeriesRow, type TakeRow } from "./series-rows.ts";
 import { sortedInSteps } from "./sort-steps.ts";
 
 export interface SeriesGrouping {
@@ -20,11 +25,9 @@ export interface GroupSources {
   readonly bytes: number;
 }
 
-/** The numbers of one time: itself, and `count`, `main` and `second` of its bucket. */
-const WIDTH = 4;
 /** With the room that an array keeps to grow. */
-const TIME_BYTES = 48;
-const CHUNK_LENGTH_MAX = 128 * WIDTH;
+const NUMBER_BYTES = 12;
+const CHUNK_TIMES_MAX = 128;
 
 /** Returns the first index below `end` for which `isBefore` is false, or `end`. */
 function firstNotBefore(end: number, isBefore: (index: number) => boolean): number {
@@ -37,34 +40,28 @@ function firstNotBefore(end: number, isBefore: (index: number) => boolean): numb
   return low;
 }
 
-function loadBucket(bucket: Bucket, chunk: readonly number[], at: number): Bucket {
-  bucket.count = chunk[at + 1]!;
-  bucket.main = chunk[at + 2]!;
-  bucket.second = chunk[at + 3]!;
-  return bucket;
-}
-
 /** Keeps its times in order, in short arrays. A map of objects would take four times the memory, and grow in long steps. */
 class Group implements GroupSources {
   readonly keys: string[] = [];
   bytes = 0;
+  /** Each time is followed by the numbers of its bucket. */
   readonly chunks: number[][] = [[]];
 
-  /** Computes in `bucket`. Returns true if the time is new. */
-  add(time: number, value: number, bucket: Bucket): boolean {
+  /** Adds a value, or the part of another set. Computes in `bucket`. Returns true if the time is new. */
+  add(time: number, added: number | Bucket, bucket: Bucket): boolean {
     const { chunks } = this;
+    const width = 1 + bucket.width;
     const index = firstNotBefore(chunks.length - 1, (each) => chunks[each + 1]![0]! <= time);
     const chunk = chunks[index]!;
-    const at = WIDTH * firstNotBefore(chunk.length / WIDTH, (each) => chunk[each * WIDTH]! < time);
+    const at = width * firstNotBefore(chunk.length / width, (each) => chunk[each * width]! < time);
     const isNew = chunk[at] !== time;
-    if (isNew) chunk.splice(at, 0, time, 0, 0, 0);
-    if (!Number.isNaN(value)) {
-      loadBucket(bucket, chunk, at).add(time, value);
-      chunk[at + 1] = bucket.count;
-      chunk[at + 2] = bucket.main;
-      chunk[at + 3] = bucket.second;
-    }
-    if (chunk.length === CHUNK_LENGTH_MAX)
+    if (isNew) chunk.splice(at, 0, time, ...new Array<number>(bucket.width).fill(0));
+    let result = bucket.load(chunk, at + 1);
+    if (typeof added === "number") bucket.add(time, added);
+    else if (bucket.count === 0) result = added;
+    else if (added.count > 0) bucket.merge(added);
+    result.save(chunk, at + 1);
+    if (chunk.length === CHUNK_TIMES_MAX * width)
       chunks.splice(index, 1, chunk.slice(0, chunk.length / 2), chunk.slice(chunk.length / 2));
     return isNew;
   }
@@ -73,6 +70,7 @@ class Group implements GroupSources {
 export class SeriesGroups {
   readonly #label: string;
   readonly #bucket: Bucket;
+  readonly #part: Bucket;
   readonly #countMax: number;
   /** A reversed range stores its times negated, so that they ascend. */
   readonly #sign: 1 | -1;
@@ -82,13 +80,15 @@ export class SeriesGroups {
   constructor(grouping: SeriesGrouping, { isReversed, count }: SampleRange, memory: QueryMemory) {
     this.#label = grouping.label;
     this.#bucket = new Bucket(grouping);
+    this.#part = new Bucket(grouping);
     this.#countMax = count;
     this.#sign = isReversed ? -1 : 1;
     this.#memory = memory;
   }
 
   /** A series without the label is in no group. */
-  *add({ key, labels, pieces }: SeriesRow): Steps {
+  *add(row: SeriesRow): Steps {
+    const { key, labels, pieces, isPart = false } = row;
     const name = labelOf(labels, this.#label);
     if (name === undefined) return;
     if (!this.#groups.has(name)) {
@@ -96,15 +96,18 @@ export class SeriesGroups {
       this.#groups.set(name, new Group());
     }
     const group = this.#groups.get(name)!;
-    this.#memory.use(OBJECT_BYTES / 2 + key.length);
-    group.keys.push(key);
-    group.bytes += key.length;
+    if (!isPart) {
+      this.#memory.use(OBJECT_BYTES / 2 + key.length);
+      group.keys.push(key);
+      group.bytes += key.length;
+    }
     for (const piece of pieces) {
       let newCount = 0;
-      eachSample(piece, (time, value) => {
-        if (group.add(this.#sign * time, value, this.#bucket)) newCount++;
+      eachSample(row, piece, (time, values) => {
+        const added = isPart ? this.#part.load(values, 0) : values[0]!;
+        if (group.add(this.#sign * time, added, this.#bucket)) newCount++;
       });
-      this.#memory.use(TIME_BYTES * newCount);
+      this.#memory.use(NUMBER_BYTES * (1 + this.#bucket.width) * newCount);
       yield;
     }
   }
@@ -116,19 +119,35 @@ export class SeriesGroups {
     for (const name of yield* sortedInSteps([...this.#groups.keys()], (each) => each)) {
       const group = this.#groups.get(name)!;
       samples.begin();
-      yield* this.#drain(group, samples);
+      yield* this.#drain(group, (time, bucket) => samples.add(time, bucket.value));
       yield* take(samples.end(`${label}=${name}`, [[label, name]]), group);
     }
     samples.begin();
   }
 
-  *#drain({ chunks }: Group, samples: RowSamples): Steps {
+  /** Passes on the groups as parts for another node, once. */
+  *eachPart(take: TakeRow): Steps {
+    const samples = new RowSamples(this.#memory);
+    const numbers: number[] = [];
+    for (const [name, group] of this.#groups) {
+      samples.begin();
+      yield* this.#drain(group, (time, bucket) => {
+        bucket.save(numbers, 0);
+        samples.addSeveral(time, numbers);
+      });
+      yield* take({ ...samples.end("", [[this.#label, name]]), isPart: true });
+    }
+    samples.begin();
+  }
+
+  *#drain({ chunks }: Group, visit: (time: number, bucket: Bucket) => void): Steps {
+    const bucket = this.#bucket;
     let count = 0;
     for (const [index, chunk] of chunks.entries()) {
-      for (let at = 0; at < chunk.length && count < this.#countMax; at += WIDTH, count++)
-        samples.add(Math.abs(chunk[at]!), loadBucket(this.#bucket, chunk, at).value);
+      for (let at = 0; at < chunk.length && count < this.#countMax; at += 1 + bucket.width, count++)
+        visit(Math.abs(chunk[at]!), bucket.load(chunk, at + 1));
       chunks[index] = [];
-      this.#memory.use((-TIME_BYTES * chunk.length) / WIDTH);
+      this.#memory.use(-NUMBER_BYTES * chunk.length);
       yield;
     }
   }

@@ -21,13 +21,21 @@ import type { QueryMemory } from "../query/query-memory.ts";
 import type { Candidate, LabelFilter } from "./label-filter.ts";
 import { sortedInSteps } from "./sort-steps.ts";
 
-export const SAMPLE_BYTES = 16;
-export const PIECE_BYTES = 512 * SAMPLE_BYTES;
+const DOUBLE_BYTES = 8;
+const PIECE_BYTES = 1024 * DOUBLE_BYTES;
+
+export const sampleBytesOf = (width: number): number => (1 + width) * DOUBLE_BYTES;
+export const pieceBytesOf = (width: number): number =>
+  PIECE_BYTES - (PIECE_BYTES % sampleBytesOf(width));
 
 export interface SeriesRow {
   readonly key: string;
   readonly labels: readonly SeriesLabel[];
   readonly count: number;
+  /** The number of values that each time has, if that is not 1. */
+  readonly width?: number;
+  /** Set if the row is no series, but a replica set's part of a group (series-groups.ts). */
+  readonly isPart?: boolean;
   /** Each has up to PIECE_BYTES of times and values, as big-endian doubles. They are valid until the next row. */
   readonly pieces: readonly Buffer[];
 }
@@ -50,9 +58,18 @@ export interface SeriesScope {
 
 export type TakeRow = (row: SeriesRow) => Steps;
 
-export function eachSample(piece: Buffer, visit: (time: number, value: number) => void): void {
-  for (let at = 0; at < piece.length; at += SAMPLE_BYTES)
-    visit(piece.readDoubleBE(at), piece.readDoubleBE(at + 8));
+/** The values are valid during the visit. */
+export function eachSample(
+  { width = 1 }: SeriesRow,
+  piece: Buffer,
+  visit: (time: number, values: readonly number[]) => void,
+): void {
+  const values: number[] = [];
+  for (let at = 0; at < piece.length; at += sampleBytesOf(width)) {
+    for (let index = 0; index < width; index++)
+      values[index] = piece.readDoubleBE(at + (1 + index) * DOUBLE_BYTES);
+    visit(piece.readDoubleBE(at), values);
+  }
 }
 
 /** Collects the samples of one row after the other. A row is in the account until the next one begins. */
@@ -62,6 +79,7 @@ export class RowSamples implements SampleOutlet {
   readonly #view = viewOf(this.#bytes);
   #length = 0;
   #count = 0;
+  #width = 1;
   #pieces: Buffer[] = [];
   isFull = false;
 
@@ -76,16 +94,30 @@ export class RowSamples implements SampleOutlet {
   }
 
   add(time: number, value: number): void {
-    if (this.#length === PIECE_BYTES) this.#endPiece();
-    this.#view.setFloat64(this.#length, time);
-    this.#view.setFloat64(this.#length + 8, value);
-    this.#length += SAMPLE_BYTES;
+    this.#beginSample(time, 1);
+    this.#write(value);
+  }
+
+  addSeveral(time: number, values: readonly number[]): void {
+    this.#beginSample(time, values.length);
+    for (const value of values) this.#write(value);
+  }
+
+  #beginSample(time: number, width: number): void {
+    if (this.#length + sampleBytesOf(width) > PIECE_BYTES) this.#endPiece();
+    this.#width = width;
     this.#count++;
+    this.#write(time);
+  }
+
+  #write(number: number): void {
+    this.#view.setFloat64(this.#length, number);
+    this.#length += DOUBLE_BYTES;
   }
 
   #endPiece(): void {
     this.#memory.use(PIECE_BYTES);
-    this.#pieces.push(Buffer.from(this.#bytes));
+    this.#pieces.push(Buffer.from(this.#bytes.subarray(0, this.#length)));
     this.#length = 0;
     this.isFull = true;
   }
@@ -98,7 +130,7 @@ export class RowSamples implements SampleOutlet {
   end(key: string, labels: readonly SeriesLabel[]): SeriesRow {
     const count = this.#count;
     const pieces = count === 0 ? [] : [...this.#pieces, this.#bytes.subarray(0, this.#length)];
-    return { key, labels, count, pieces };
+    return { key, labels, count, pieces, width: this.#width };
   }
 }
 

@@ -1,5 +1,7 @@
 /** `cluster mode`: shows the mode of a cluster, and changes it. */
+
 import { Argument, type Command } from "commander";
+import type { SlotHash } from "../../base/slots/slot.ts";
 import { addConnectionOptions, type ConnectionFlags } from "../client/connection-options.ts";
 import { errorOf } from "../client/resp-client.ts";
 import type { ToolEnvironment } from "../environment.ts";
@@ -11,6 +13,7 @@ import {
   type ClusterPicture,
   withCamera,
 } from "./cluster-picture.ts";
+import { findDistantRules } from "./distant-rules.ts";
 
 /** The writer counts its keys twice. */
 const CHANGE_MS = 600_000;
@@ -25,7 +28,10 @@ export function addModeCommand(cluster: Command, environment: ToolEnvironment): 
   const mode = addConnectionOptions(cluster.command("mode"))
     .description("Shows whether the cluster is plain or sharded, or changes that. No data moves.")
     .addArgument(new Argument("[mode]", "the new mode").choices(["plain", "sharded"]))
-    .option("--force", "change to sharded although clients have sent commands that it refuses")
+    .option(
+      "--force",
+      "change to sharded although clients have sent commands that it refuses, or rules of time series stop",
+    )
     .option("--json", "the mode and the counts of such commands, as JSON")
     .addHelpText(
       "after",
@@ -46,6 +52,7 @@ Examples:
       const current = picture.mode;
       if (wanted !== undefined && wanted !== current) {
         if (wanted === "sharded" && flags.force !== true) refuseObstacles(picture, obstacles);
+        if (wanted === "sharded") await checkRules(camera, picture, flags, environment);
         await change(camera, picture, wanted);
       }
       const json = JSON.stringify({ mode: wanted ?? current, ...obstacles }, null, 2);
@@ -91,6 +98,30 @@ function refuseObstacles(picture: ClusterPicture, obstacles: Obstacles): void {
     hint: "Change the clients, send CONFIG RESETSTAT to each node, and look again with `cluster mode`. Or use --force.",
     exitCode: EXIT_FAILED,
   });
+}
+
+/** Refuses the change if it would stop rules. With --force it only names them. */
+async function checkRules(
+  camera: ClusterCamera,
+  { sets: [set] }: ClusterPicture,
+  { force }: ModeFlags,
+  { stderr }: ToolEnvironment,
+): Promise<void> {
+  const writer = set && writerOf(set);
+  if (writer?.isReachable !== true) return;
+  const hash = writer.info.get("slot_hash") as SlotHash;
+  const { count, named, problem } = await findDistantRules(await camera.clientOf(writer), hash);
+  if (problem !== undefined)
+    stderr.write(`not all rules of time series were checked: ${problem}\n`);
+  if (count === 0) return;
+  const more = count > named.length ? `, and ${count - named.length} more` : "";
+  const text = `a sharded cluster stops the rules of time series between two slots: ${named.join(", ")}${more}`;
+  if (force !== true)
+    throw new ToolError(text, {
+      hint: "RENAME the keys of each rule to one {tag}. Or use --force.",
+      exitCode: EXIT_FAILED,
+    });
+  stderr.write(`${text}\n`);
 }
 
 async function change(camera: ClusterCamera, picture: ClusterPicture, mode: string): Promise<void> {

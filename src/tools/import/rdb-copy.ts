@@ -27,7 +27,6 @@ import type { SeriesPart } from "../../rdb/rdb-series.ts";
 import type { RdbValue } from "../../rdb/rdb-values.ts";
 import { NEWER_SOURCE_HINT } from "../../rdb/redis-files.ts";
 import type { RdbIndex } from "../../rdb/search-indexes.ts";
-import { NAN_SAMPLE } from "../../rdb/series-rules.ts";
 import type { Words } from "../../resp/request-encoder.ts";
 import { checkPathBytes, pathLengths } from "./document-commands.ts";
 import type { ImportPass } from "./import-pass.ts";
@@ -258,18 +257,15 @@ export class RdbCopy {
     start: number,
   ): Iterable<unknown> {
     if (value.type === "JSON document") return this.#checkDocument(rdb, value.elements, start);
-    if (value.type === "time series") return this.#checkSeries(rdb, item, value.elements, start);
+    if (value.type === "time series") return this.#checkSeries(item, value.elements);
     return value.elements;
   }
 
-  /** Yields after each part. Only RESTORE takes the NaN that an overflow has left. */
-  *#checkSeries(rdb: RdbFile, item: RdbKey, parts: Iterable<SeriesPart>, start: number) {
+  /** Yields after each part. */
+  *#checkSeries(item: RdbKey, parts: Iterable<SeriesPart>) {
     const { facts } = this.#plan;
     requireSeries(facts);
-    let hasNan = false;
     for (const part of parts) {
-      hasNan ||= part.kind === "samples" && part.values.includes(Number.NaN);
-      if (hasNan && rdb.offset - start > this.#payloadBytesMax) throw NAN_SAMPLE;
       if (part.kind === "end") checkLinks(item, part.shape, facts, this.#request.obstacles);
       yield;
     }

@@ -8,9 +8,11 @@ import { whyNoLink } from "../../migration/psync/series-obstacles.ts";
 import type { Obstacles } from "../../rdb/obstacles.ts";
 import type { RdbKey } from "../../rdb/rdb-file.ts";
 import { outlinePayload, type SeriesPart } from "../../rdb/rdb-series.ts";
-import { NAN_SAMPLE, unheldSeries } from "../../rdb/series-rules.ts";
+import { unheldSeries } from "../../rdb/series-rules.ts";
 import type { Words } from "../../resp/request-encoder.ts";
 import type { TargetFacts } from "./target-facts.ts";
+
+const textOf = (value: number): string => (Number.isNaN(value) ? "nan" : formatShortest(value));
 
 /** Throws UnheldValue. */
 export function* seriesCommands(key: Words[number], parts: Iterable<SeriesPart>): Generator<Words> {
@@ -20,11 +22,7 @@ export function* seriesCommands(key: Words[number], parts: Iterable<SeriesPart>)
       yield ["TS.ALTER", key, "_SHAPE", outlinePayload(part.shape, part.last)];
     else if (part.times.length > 0) {
       const { times, values } = part;
-      if (values.includes(Number.NaN)) throw NAN_SAMPLE;
-      yield [
-        "TS.MADD",
-        ...times.flatMap((time, at) => [key, `${time}`, formatShortest(values[at]!)]),
-      ];
+      yield ["TS.MADD", ...times.flatMap((time, at) => [key, `${time}`, textOf(values[at]!)])];
     }
   }
 }

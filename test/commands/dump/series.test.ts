@@ -89,10 +89,10 @@ test.each(["COMPRESSED", "UNCOMPRESSED"])(
       await createRules(
         `ENCODING ${encoding} CHUNK_SIZE 48 RETENTION 60 DUPLICATE_POLICY MAX IGNORE 1 0.5 LABELS a 1`,
       );
-      for (const time of [3, 20, 40, 90, 120, 125, 129, 250]) {
+      for (const time of [3, 20, 40, 90, 100, 120, 125, 129, 250]) {
         for (const key of isRestored ? keys : [])
           expect(await ask(`RESTORE ${key} 0`, await ask(`DUMP ${key}`), "REPLACE")).toBe("OK");
-        await ask(`TS.ADD k ${time} ${(time % 7) - 3.1}`);
+        await ask(`TS.ADD k ${time} ${time === 100 ? "nan" : (time % 7) - 3.1}`);
       }
       const seen = [
         await ask("TS.QUERYINDEX a=1"),
@@ -120,6 +120,8 @@ test.each<[number, string, string]>([
   [8, "0 0 0 0.0 0 1 d 10 0 13 10 26.0 14 14.0 10 20 12 14 1 2 0", "10,16"],
   [8, "0 0 0 0.0 0 1 d 10 0 3 -1 0.0", ""],
   [9, "0 0 0 0.0 0 1 d 10 0 3 10 1 26.0", "10,26"],
+  [9, "0 0 0 0.0 0 1 d 10 0 14 10 1 3.0", "10,3"],
+  [9, "0 0 0 0.0 0 1 d 10 0 15 10 1 2.0", "10,2"],
   [9, "0 0 0 0.0 0 1 d 10 0 3 10 0 0.0", ""],
 ])("RESTORE reads the rule of version %d in %s", async (version, rest, result) => {
   expect(await restore("k", seriesValue(version, `k 0 4096 1 14 14.0 2 ${rest}`, CHUNK))).toBe(
@@ -133,6 +135,17 @@ test.each<[number, string, string]>([
   ]);
 });
 
+test("NaN comes in by RESTORE and from a file", async () => {
+  const value = seriesValue(
+    9,
+    plainHead(),
+    plainChunk([1], () => Number.NaN),
+  );
+  await dkv.load(rdbOf("REDIS0012", keyOf(7, "loaded", value)));
+  await restore("k", value);
+  expect([await ask("TS.GET k"), await ask("TS.GET loaded")]).toEqual(["1,NaN", "1,NaN"]);
+});
+
 test.each([0, 1])("RESTORE reads the single samples of version %d", async (version) => {
   const head = `k 0 360 ${version === 1 ? 0 : ""} 1 a b 0`;
   await restore("k", seriesValue(version, head, ["5", "1.5"].map(moduleItem)));
@@ -141,16 +154,7 @@ test.each([0, 1])("RESTORE reads the single samples of version %d", async (versi
 
 test.each<[string, Piece, string]>([
   ["a late sample", seriesValue(8, plainHead(), CHUNK, plainChunk([2 ** 53])), "timestamp beyond"],
-  [
-    "NaN",
-    seriesValue(
-      9,
-      plainHead(),
-      plainChunk([1], () => Number.NaN),
-    ),
-    "NaN",
-  ],
-  ["a later aggregation", withRules("d 10 0 14 10 1.0"), "aggregation dkv lacks"],
+  ["a later aggregation", withRules("d 10 0 16 10 1.0"), "aggregation dkv lacks"],
   [
     "many rules",
     withRules(...Array.from({ length: 65 }, (_, at) => `d${at} 1 0 3 -1 0.0`)),

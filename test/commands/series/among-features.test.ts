@@ -44,6 +44,12 @@ test.each([
   ["256 names", `TS.MGET SELECTED_LABELS ${words(257, () => "a")} FILTER a=1`],
   ["128 timestamps", `TS.RANGE from - + FILTER_BY_TS ${words(129, (at) => at)}`],
   ["Invalid reducer", "TS.MRANGE - + FILTER a=1 GROUPBY a REDUCE twa"],
+  ["value is NaN", "TS.ADD from 1 nan ON_DUPLICATE sum"],
+  ["Empty aggregation", "TS.RANGE from - + AGGREGATION min, 1"],
+  ["Too many", `TS.RANGE from - + AGGREGATION ${times(17, () => "min")} 1`],
+  ["exactly one", "TS.CREATERULE from new AGGREGATION min,max 1"],
+  ["multiple aggregators", "TS.MRANGE - + AGGREGATION min,max 1 FILTER a=1 GROUPBY a REDUCE sum"],
+  ["EXCLUDEEMPTY is not", "TS.MRANGE - + EXCLUDEEMPTY FILTER a=1 GROUPBY a REDUCE sum"],
   ["only the nodes", "TS._READ a=1 ts.queryindex"],
 ])("a command that fails with '%s' changes nothing", async (error, line) => {
   const state = "MULTI; DBSIZE; TS.INFO from; TS.INFO to; EXEC";
@@ -131,6 +137,19 @@ describe("a query by labels", () => {
     ]);
   });
 
+  test.each(["", "COUNT 3 "])("has first and last by time in a reversed %sgroup", async (count) => {
+    await ask("TS.ADD s 0 1 LABELS a 1; TS.MADD s 5 2 s 6 nan s 20 3 s 25 4");
+    const rows = async (name) =>
+      `${(await ask(`TS.MREVRANGE - + ${count}AGGREGATION ${name} 10 EMPTY FILTER a=1 GROUPBY a REDUCE sum`))[0][2]}`;
+    expect([await rows("first"), await rows("last")]).toEqual(["20,3,10,NaN,0,1", "20,4,10,2,0,2"]);
+  });
+
+  test("takes a flag as the first selected label, and leaves out empty rows on request", async () => {
+    expect(await ask(PAIR, "TS.MRANGE - + SELECTED_LABELS latest EXCLUDEEMPTY FILTER a=1")).toEqual(
+      [["from", [["latest", null]], [[1, "5"]]]],
+    );
+  });
+
   test("leaves the NaN of an empty bucket out of its group", async () => {
     await ask("TS.ADD s 0 1 LABELS a 1; TS.ADD s 2 1; TS.ADD t 1 5 LABELS a 1");
     const rows = await ask("TS.MRANGE - + AGGREGATION avg 1 EMPTY FILTER a=1 GROUPBY a REDUCE sum");
@@ -158,6 +177,54 @@ test("avg stays finite if its sum overflows, in a range and in a rule that is re
   );
   for (const query of ["TS.RANGE from 0 9 AGGREGATION avg 10", "TS.RANGE to - +"])
     expect(Number((await ask(query))[0][1]) / large).toBeCloseTo(0.75, 12);
+});
+
+test("twa draws its line across more NaN than a step reads", async () => {
+  await ask("TS.ADD s 0 0", `TS.MADD ${words(1999, (at) => `s ${at + 1} nan`)} s 2000 2000`);
+  expect(`${await ask("TS.RANGE s - + AGGREGATION twa,countNaN,avg 500 COUNT 2")}`).toBe(
+    "0,250,499,0,500,750,500,NaN",
+  );
+  expect(`${await ask("TS.REVRANGE s 900 1000 AGGREGATION twa,countAll 2000")}`).toBe("0,950,101");
+});
+
+describe("ts-compaction-policy", () => {
+  const POLICY = "CONFIG SET ts-compaction-policy";
+  const withPolicy = (lines) =>
+    ask(`${POLICY} max:1s:1h;sum:1M:0m:5m`, lines).finally(() => ask(`${POLICY} `));
+
+  test.each([
+    [
+      "TS.ADD s 5 7 LABELS a 1; TS.ADD s 60005 1; TS.MGET WITHLABELS FILTER a=1 aggregation!=",
+      /^s_MAX_1000,a,1,aggregation,MAX,time_bucket,1000,0,7,s_SUM_60000_5,.*,5,7$/,
+    ],
+    ["TS.INCRBY s 1; TS.INFO s_MAX_1000", /retentionTime,3600000,.*sourceKey,s,/],
+    ["TS.CREATE s; TS.ADD s 1 1; DBSIZE", /^1$/],
+    ["SET s_MAX_1000 text; TS.ADD s 1 1; GET s_MAX_1000", /^text$/],
+    ["TS.CREATE s_MAX_1000; TS.ADD s 1 1; TS.INFO s", /rules,s_SUM_60000_5,60000,SUM,5,ignore/],
+  ])("makes %s answer %p", async (lines, reply) => {
+    expect(`${await withPolicy(lines)}`).toMatch(reply);
+  });
+
+  test("announces no sample for a new destination", async () => {
+    const listener = await connect("CONFIG SET notify-keyspace-events Ed; PSUBSCRIBE *");
+    await withPolicy("TS.ADD s 1 1");
+    expect(`${await nextValue(listener)}`).toEndWith("ts.add,s");
+    await ask("CONFIG SET notify-keyspace-events ");
+  });
+
+  test("leaves out the rules that are beyond a limit", async () => {
+    expect(await withPolicy(`TS.ADD s 1 1 LABELS ${words(255, (at) => `n${at} v`)}; DBSIZE`)).toBe(
+      1,
+    );
+    expect(await withPolicy(`TS.ADD ${"k".repeat(13_000)} 1 1; DBSIZE`)).toBe(3);
+  });
+
+  test.each(["max:1m", "max:0m:1h", "median:1m:1h", "max:1:1h", "max:1m:1h:1m:1m"])(
+    "refuses %s",
+    async (text) => {
+      expect(await ask(`${POLICY} ${text}`)).toContain("rules such as");
+    },
+  );
 });
 
 test("a feed's refused sample breaks no WATCH", async () => {

@@ -1,6 +1,7 @@
 /** Queries by labels in a sharded cluster. */
 
 import { afterAll, beforeAll, expect, setDefaultTimeout, spyOn, test } from "bun:test";
+import * as encodedRows from "../../../src/commands/series/encoded-rows.ts";
 import * as setQuestions from "../../../src/commands/shared/set-questions.ts";
 import { SeriesRows } from "../../../src/search/labels/series-rows.ts";
 import {
@@ -9,6 +10,7 @@ import {
   plainHead,
   seriesValue,
 } from "../../migration/load/series-bytes.ts";
+import { REDUCERS, takenBy } from "../../model/series-ranges.ts";
 import { RoutingFixture } from "../../routing/routing-fixture.ts";
 import { askAll, until } from "../../support/dkv-cluster.ts";
 import { slotOfKey } from "../../support/static-cluster.ts";
@@ -35,6 +37,49 @@ test("a replica merges the rows of all sets by their keys", async () => {
     ["a=1", [], [[10, "40"]]],
   ]);
   expect(await ask("TS.MRANGE - + FILTER a=2")).toEqual([]);
+});
+
+test("a set sends its part of a group, and not the samples of each series", async () => {
+  await ask(...times(40, (at) => `TS.ADD week${at} 0 1 LABELS c 1; TS.ADD week${at} 999 1`));
+  using answers = spyOn(encodedRows, "decodeRowsOfSet");
+  const [[, , samples]] = await ask(
+    "TS.MREVRANGE - + AGGREGATION sum 1 EMPTY FILTER c=1 GROUPBY c REDUCE sum",
+  );
+  expect(samples).toEqual(times(1000, (at) => [999 - at, at % 999 === 0 ? "40" : "0"]));
+  expect(answers.mock.calls.map(([{ length }]) => length < 35_000)).toEqual([true, true]);
+});
+
+test.each(Object.keys(REDUCERS))("the parts of a group give its %s", async (name) => {
+  const points = times(21, (at) => [1, at === 0 ? Number.NaN : 1.7e9 + at * at] as const);
+  await ask(...points.map(([, value], at) => `TS.ADD ${name}${at} 1 ${value} LABELS d ${name}`));
+  const [[, , [[, result]]]] = await ask(`TS.MRANGE - + FILTER d=${name} GROUPBY d REDUCE ${name}`);
+  expect(Number(result)).toBeCloseTo(
+    REDUCERS[name](takenBy(name, points).map(([, value]) => value)),
+    8,
+  );
+});
+
+test("ts-compaction-policy keeps a destination in the slot of its source", async () => {
+  const { port } = fixture.cluster.writer(0);
+  const key = times(99, (at) => `bare${at}`).find(
+    (each) => fixture.cluster.ownerOfSlot(slotOfKey(each)) === 0,
+  );
+  const policy = "CONFIG SET ts-compaction-policy";
+  const lines = [
+    `${policy} sum:1s:0s`,
+    `TS.ADD ${key} 1 5`,
+    `${policy} `,
+    `TS.ADD ${key} 1000 1`,
+    `TS.GET {${key}}_SUM_1000`,
+  ];
+  expect(
+    (
+      await askAll(
+        port,
+        lines.map((line) => line.split(" ")),
+      )
+    ).at(-1),
+  ).toEqual([0, "5"]);
 });
 
 test("a long answer is not parsed in one step", async () => {
@@ -100,6 +145,23 @@ test("RESTORE warns once of a rule between two slots", async () => {
   });
   expect(await askAll(port, restores)).toEqual(["OK", "OK", "OK"]);
   expect(warned.mock.calls.flatMap(([{ destination }]) => destination ?? [])).toEqual(['"far"']);
+  const [, info] = await askAll(port, [
+    ["TS.ADD", key, "10", "1"],
+    ["INFO", "dkv"],
+  ]);
+  expect(info).toContain("cluster_rule_results_dropped:1\r");
+});
+
+test("a writer of 0.9.0 is not asked for parts of groups", async () => {
+  const { cluster } = fixture;
+  const { oldVersion } = cluster;
+  cluster.oldVersion = "0.9.0";
+  cluster.oldNodes.add(cluster.writer(1).id);
+  cluster.tellAll();
+  using asked = spyOn(setQuestions, "askWriters");
+  const rows = await ask("TS.MRANGE - + FILTER a=1 GROUPBY a REDUCE sum");
+  cluster.oldVersion = oldVersion;
+  expect(`${rows} ${asked.mock.calls[0][1].at(-1)}`).toBe("a=1,,10,40 ts.mrange");
 });
 
 test("a query is refused beside a writer without time series", async () => {

@@ -31,11 +31,22 @@ test("a duplicate within TS.MADD stops the load until the source's policy is giv
   expect(await run("--ts-duplicate-policy block")).toEqual(["1,1"]);
 });
 
+test("NaN, the rules that count it and those of ts-compaction-policy come in", async () => {
+  const written =
+    "TS.ADD k 1 nan; TS.CREATE d; TS.CREATERULE k d AGGREGATION countNaN 10; TS.MADD k 2 NaN k 3 3 k 10 -nan";
+  const asked = "TS.GET k; TS.GET d; TS.GET k_COUNTALL_10";
+  expect(await afterAof(written, asked, "--ts-compaction-policy countall:10m:0m")).toEqual([
+    "10,NaN",
+    "0,1",
+    "0,3",
+  ]);
+});
+
 const UNHELD = [
-  ["NaN", "TS.MADD k 2 NaN k 3 3"],
+  ["timestamp beyond", "TS.MADD k 9007199254740992 2 k 3 3"],
   ["timestamp beyond", "TS.ADD late 9007199254740992 1"],
   ["timestamp beyond", "TS.INCRBY k 1 TIMESTAMP 1700000000000000000"],
-  ["aggregation dkv lacks", "TS.CREATERULE k d AGGREGATION countNaN 10"],
+  ["aggregation dkv lacks", "TS.CREATERULE k d AGGREGATION median 10"],
   ["256 labels", `TS.CREATE wide LABELS${" a b".repeat(257)}`],
 ] as const;
 
@@ -55,7 +66,9 @@ test("import-skip modules leaves out these commands, and later ones that rest on
 test("import-skip modules counts each write of a series that dkv refuses, and applies the rest once", async () => {
   const late = modulePayload(seriesValue(8, plainHead(), plainChunk([2 ** 60])));
   const commands = [
-    ...wordsOf("TS.ADD k 1 1; MULTI; INCR n; TS.ADD k 1 2; TS.MADD k 1 3 k 2 2 gone 1 1 k 3 nan"),
+    ...wordsOf(
+      "TS.ADD k 1 1; MULTI; INCR n; TS.ADD k 1 2; TS.MADD k 1 3 k 2 2 gone 1 1 k 9007199254740992 3",
+    ),
     ["RESTORE", "late", "0", late],
     ...wordsOf(`EXEC; RENAME late other; TS.DEL gone 0 1; TS.CREATE odd CHUNK_SIZE 7; TS.INCRBY n 1; TS.ADD short;
       INCR n; SELECT 99; TS.ADD k 1 1`),
@@ -82,7 +95,7 @@ test.each([
   await expect(afterAof(lines, "PING", flags)).rejects.toThrow("was refused");
 });
 
-test.each(["2 NaN", "9007199254740992 1"])(
+test.each(["9007199254740992 NaN", "9007199254740992 1"])(
   "a feed without a filter, as that of REPLICAOF, stops at the sample %s of TS.MADD",
   async (sample) => {
     const asked = `FEED OPEN f; MULTI; TS.MADD k 1 1 k ${sample}; EXEC; TS.GET k`;

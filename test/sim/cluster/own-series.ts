@@ -15,6 +15,7 @@ end
 return redis.call('TS.CREATERULE', KEYS[1], KEYS[2], 'AGGREGATION', 'sum', ${BUCKET_MS})`;
 
 const destinationOf = (key: string) => `sums{${key}}`;
+const valueAt = (time: number) => (time % 17 === 0 ? Number.NaN : 1);
 const addTo = (sums: Map<number, number>, time: number, value: number) =>
   sums.set(time, (sums.get(time) ?? 0) + value);
 
@@ -66,12 +67,12 @@ export class OwnSeries {
     return {
       command: isRemoval
         ? ["TS.DEL", key, `${from}`, `${to}`]
-        : ["TS.MADD", ...times.flatMap((time) => [key, `${time}`, "1"])],
+        : ["TS.MADD", ...times.flatMap((time) => [key, `${time}`, `${valueAt(time)}`])],
       check: ({ outcome }) => {
         if (outcome === "unknown") this.#samples.delete(key);
         if (outcome !== "done") return;
         if (isRemoval) for (let time = from; time <= to; time++) samples.delete(time);
-        else for (const time of times) addTo(samples, time, 1);
+        else for (const time of times) addTo(samples, time, valueAt(time));
       },
     };
   }
@@ -92,7 +93,8 @@ export class OwnSeries {
         };
         for (const [key, samples] of this.#samples) {
           const sums = new Map<number, number>();
-          for (const [time, each] of samples) addTo(sums, time - (time % BUCKET_MS), each);
+          for (const [time, each] of samples)
+            if (!Number.isNaN(each)) addTo(sums, time - (time % BUCKET_MS), each);
           compare(key, samples);
           compare(destinationOf(key), sums);
         }

@@ -113,7 +113,7 @@ describe.each(["crc32", "crc16"] as const)("two sets with %s", (slotHash) => {
     [`NOSUCH ${a}`, 'dkv does not know the command "NOSUCH"'],
     [`SET ${a} ${"x".repeat(201)}`, "a write of 201 bytes, where 200 are the most"],
     [`TS.CREATERULE ${a} ${a2} AGGREGATION sum 1`, "is in another slot"],
-    [`TS.MADD ${a2} 1 1 ${b2} 1 nan`, "the value NaN"],
+    [`TS.MADD ${a2} 1 1 ${b2} ${2 ** 53} 1`, "a timestamp beyond"],
     [`RENAME ${a} ${b}`, "which are in different replica sets"],
     [`ZUNIONSTORE ${a2} 1 ${b2}`, "which are in different replica sets"],
     [`SORT ${a2} ALPHA STORE ${b2}`, "which are in different replica sets"],
@@ -130,7 +130,11 @@ describe.each(["crc32", "crc16"] as const)("two sets with %s", (slotHash) => {
     const obstacles = new Obstacles(["modules"]);
     const target = await open(sets.port, { obstacles, match: new Glob(Buffer.from("k*")) });
     const rules = [b, `{${a}}`].map((key) => `TS.CREATERULE ${a} ${key} AGGREGATION sum 1`);
-    const lines = [`TS.CREATE ${a}`, `TS.CREATE ${b}`, `TS.MADD ${a} 1 2 ${a} 2 nan ${b} 3 4`];
+    const lines = [
+      `TS.CREATE ${a}`,
+      `TS.CREATE ${b}`,
+      `TS.MADD ${a} 1 2 ${a} ${2 ** 53} 2 ${b} 3 4`,
+    ];
     expect(await stream(target, ...lines, ...rules)).toBe("");
     expect(`${await sets.ask(`TS.GET ${a}`, `TS.GET ${b}`)}`).toBe("1,2,3,4");
     expect(obstacles.tallies).toMatchObject([{ count: 3 }]);

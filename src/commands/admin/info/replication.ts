@@ -254,5 +254,6 @@ export function clusterNodeFields({ cluster, statistics }: ServerContext): InfoF
     ["cluster_scattered_commands", scatters],
     ["cluster_cross_slot_commands", statistics.crossSlotCommands],
     ["cluster_other_database_commands", statistics.otherDatabaseCommands],
+    ["cluster_rule_results_dropped", statistics.crossSlotResults],
   ];
 }

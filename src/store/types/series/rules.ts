@@ -12,12 +12,8 @@ import { Refusal } from "../../../base/reply-errors.ts";
 import { type SlotHash, slotOf } from "../../../base/slots/slot.ts";
 import type { Steps } from "../../jobs/job.ts";
 import { Bucket } from "./bucket.ts";
-import { Samples } from "./runs.ts";
-import type { Sample, Series } from "./series.ts";
-
-const STEP_SAMPLES = 4096;
-/** Used within one step. */
-const batch = new Samples();
+import { BucketRepair } from "./bucket-repair.ts";
+import type { RuleOutput, Sample, Series } from "./series.ts";
 
 export class SeriesRules {
   readonly #series: Series;
@@ -41,7 +37,7 @@ export class SeriesRules {
     this.open().hasLostSource = hasLostSource;
   }
 
-  #isInReach(other: string): boolean {
+  isInReach(other: string): boolean {
     const hash = this.#slotHash;
     const slotOfKey = (key: string) => slotOf(Buffer.from(key, "latin1"), 0, key.length, hash!);
     return other !== this.#key && (hash === undefined || slotOfKey(other) === slotOfKey(this.#key));
@@ -50,18 +46,18 @@ export class SeriesRules {
   /** Returns a destination that is in another slot, if links hold only within one. */
   distantDestination(): string | undefined {
     return this.open().root.destinations.find(
-      (each) => each !== this.#key && !this.#isInReach(each),
+      (each) => each !== this.#key && !this.isInReach(each),
     );
   }
 
   /** Returns false if the link does not hold. */
   #openDestination(destination: string): boolean {
-    return this.#isInReach(destination) && this.#series.at(destination).root.source === this.#key;
+    return this.isInReach(destination) && this.#series.at(destination).root.source === this.#key;
   }
 
   /** Returns the number of the source's rule for this series; −1 if the link does not hold. */
   #openSource(source: string | undefined): number {
-    if (source === undefined || !this.#isInReach(source)) return -1;
+    if (source === undefined || !this.isInReach(source)) return -1;
     return this.#series.at(source).root.destinations.indexOf(this.#key);
   }
 
@@ -85,72 +81,117 @@ export class SeriesRules {
     return count > 0 && time > lastTime ? { time, value } : undefined;
   }
 
-  /** Writes the buckets that have closed. REQUIRES: the series has just been saved. */
-  writeClosed(): void {
-    const { closed, root } = this.#series;
+  /** Writes the outputs of the rules. Returns the number of those whose destination is in another slot. REQUIRES: the series has just been saved. */
+  writeOutputs(): number {
+    const { outputs, root } = this.#series;
+    let distantCount = 0;
     for (const [rule, destination] of root.destinations.entries()) {
-      const results = closed.filter((each) => each.rule === rule);
-      if (results.length > 0) this.#write(destination, results);
+      const own = outputs.filter((each) => each.rule === rule);
+      if (own.length === 0) continue;
+      if (this.#openDestination(destination)) {
+        const changes = own.filter((each) => this.#put(each.time, this.#resultOf(each)));
+        if (changes.length > 0) this.#series.save();
+      } else if (destination !== this.#key && !this.isInReach(destination))
+        distantCount += own.length;
     }
+    return distantCount;
   }
 
-  /** Writes results to a destination, in place of its samples from `from` to `to`. */
-  #write(destination: string, results: readonly Sample[], from = 0, to = -1): void {
-    if (!this.#openDestination(destination)) return;
-    const series = this.#series;
-    const { keptFrom } = series.samples;
-    const kept = results.filter(({ time }) => time >= keptFrom);
-    if (series.remove(from, to) + kept.length === 0) return;
-    for (const { time, value } of kept) series.samples.put(time, value);
+  /** REQUIRES: the destination is open, as for #put() and #clear(). */
+  #resultOf({ time, value, amends }: RuleOutput): number | undefined {
+    if (amends === undefined) return value;
+    const result = this.#series.samples.valueAt(time);
+    if (result === undefined || !amends.grid.tryResume(result)) return result;
+    amends.grid.amend(amends.old, value);
+    return amends.grid.value;
+  }
+
+  /** Sets or removes one result. Returns true if the destination has changed, as #clear() does. */
+  #put(time: number, value: number | undefined): boolean {
+    const { samples } = this.#series;
+    // A hidden result may show again, and must not be out of date then.
+    if (value === undefined || time < samples.keptFrom) return this.#clear(time, time);
+    samples.put(time, value);
+    return true;
+  }
+
+  #clear(from: number, to: number): boolean {
+    const { root, samples } = this.#series;
+    const { count } = root;
+    samples.remove(from, to);
+    return root.count < count;
+  }
+
+  #erase(from: number, to: number): void {
+    if (this.#clear(from, to)) this.#series.save();
+  }
+
+  /** Computes the buckets of late samples again. REQUIRES: the times ascend. */
+  *repair(times: readonly number[]): Steps {
+    yield* this.#compute(times, false);
+    if (this.open().retention.trim()) this.#series.save();
+  }
+
+  /** Computes the open buckets from the samples that are stored. */
+  *computeOpen(): Steps {
+    const series = this.open();
+    const { root } = series;
+    if (root.count > 0) return yield* this.#compute([root.lastTime], true);
+    for (const [index, rule] of root.shape.rules.entries()) root.writeRule(index, new Bucket(rule));
     series.save();
   }
 
-  /** Computes buckets again, after a late sample or a removal from `from` to `to`. */
-  *repair(from: number, to: number): Steps {
-    const { root } = this.open();
-    const { lastTime, destinations } = root;
-    for (const [rule, destination] of destinations.entries()) {
-      const bucket = this.open().root.readRule(rule, new Bucket());
-      const openStart = lastTime < 0 ? -Infinity : bucket.startOf(lastTime);
-      // A removal of the newest samples opens an earlier bucket again.
-      const first = bucket.startOf(lastTime < 0 ? from : Math.min(from, lastTime));
-      const last = bucket.startOf(to);
-      const results: Sample[] = [];
-      for (const start of new Set([first, last]))
-        if (start < openStart) results.push(...(yield* this.#resultOf(bucket, start)));
-      if (first !== openStart || last !== openStart)
-        this.#write(destination, results, Math.max(0, first), Math.max(0, last));
-      if (last < openStart) continue;
-      yield* this.#fill(bucket, lastTime < 0 ? 0 : openStart);
-      root.writeRule(rule, bucket);
-      this.#series.save();
-    }
+  #compute(times: readonly number[], needsOpen: boolean): Steps {
+    const { destinations } = this.open().root;
+    const write = (rule: number, time: number, value: number | undefined): void => {
+      if (this.#openDestination(destinations[rule]!) && this.#put(time, value)) this.#series.save();
+    };
+    return new BucketRepair({ times, needsOpen, open: () => this.open(), write }).run();
   }
 
-  /** Returns no result for an empty bucket. REQUIRES: a later sample exists. */
-  *#resultOf(bucket: Bucket, start: number): Steps<Sample[]> {
-    yield* this.#fill(bucket, start);
-    if (bucket.count === 0) return [];
-    const next = this.#series.neighbour(bucket.end - 1, 1)!;
-    return [{ time: bucket.time, value: bucket.close(bucket.end, next.time, next.value) }];
+  /** Returns false if a removal reaches a bucket beyond the retention; if `isStrict`, also if it cuts one that is not whole. */
+  canRemove(from: number, to: number, isStrict: boolean): boolean {
+    const grids = this.linkedShape().rules.map((rule) => new Bucket(rule));
+    const { samples, retention } = this.open();
+    const cutsPart = (grid: Bucket, start: number) =>
+      (Math.max(0, start) < from || start + grid.duration - 1 > to) &&
+      !retention.isWhole(grid, start);
+    if (grids.some((grid) => Math.max(0, grid.startOf(from)) < samples.keptFrom)) return false;
+    if (!isStrict || samples.countBetween(from, to) === 0) return true;
+    return !grids.some(
+      (grid) => cutsPart(grid, grid.startOf(from)) || cutsPart(grid, grid.startOf(to)),
+    );
   }
 
-  /** Aggregates the stored samples of a bucket, and leaves the series open. */
-  *#fill(bucket: Bucket, start: number): Steps {
-    const before = this.open().neighbour(start, -1);
-    bucket.follow(before?.time ?? -1, before?.value ?? 0);
-    bucket.count = 0;
-    for (let from = start; ; ) {
+  /** Brings the rules up to date after a removal. `formerTime` is that of the newest sample before it. */
+  *repairRemoval(from: number, to: number, formerTime: number): Steps {
+    const { lastTime, ruleCount } = this.open().root;
+    if (ruleCount === 0) return;
+    if (lastTime === formerTime) yield* this.#compute([from, to], false);
+    else yield* this.computeOpen();
+    for (const [rule, destination] of this.open().root.destinations.entries()) {
       yield;
-      batch.count = 0;
-      this.open().samples.read(from, start + bucket.duration - 1, STEP_SAMPLES, batch);
-      const { times, values, count } = batch;
-      for (let at = 0; at < count; at++)
-        if (bucket.count === 0) bucket.begin(start, times[at]!, values[at]!);
-        else bucket.add(times[at]!, values[at]!);
-      if (count < STEP_SAMPLES) return;
-      from = times[count - 1]! + 1;
+      const grid = this.open().root.readRule(rule, new Bucket());
+      if (!this.#openDestination(destination)) continue;
+      if (lastTime === formerTime) {
+        // The buckets that the range only cuts have their new results.
+        this.#erase(from, grid.startOf(to + 1) - 1);
+      } else if (lastTime < 0 || grid.end <= formerTime) {
+        this.#erase(Math.max(0, grid.startOf(from)), Math.max(0, grid.startOf(formerTime)));
+        if (lastTime >= 0) this.#reopen(rule, destination, grid);
+      }
     }
+  }
+
+  /** Takes back the result of a bucket that is open again. A bucket that is not whole continues from that result. */
+  #reopen(rule: number, destination: string, bucket: Bucket): void {
+    const series = this.#series.at(destination);
+    const result = series.samples.valueAt(bucket.time);
+    if (result === undefined) return;
+    this.#erase(bucket.time, bucket.time);
+    if (this.open().retention.isWhole(bucket, bucket.start) || !bucket.tryResume(result)) return;
+    series.root.writeRule(rule, bucket);
+    series.save();
   }
 
   /** Gives the links to a copy of the series, before the series is deleted. Throws a Refusal if that name is too long for them. */

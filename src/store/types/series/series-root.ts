@@ -23,7 +23,12 @@
  *      118     2  offset of the tail
  *      120     …  for each rule seven doubles: aggregation, duration, alignment, start, count, main, second (BucketState)
  *        …     …  texts, each after its length (2): names and values of the labels, destinations of the rules, any source
- *        …     …  the tail: for each sample its time and its value, as doubles. Zeros may follow
+ *        …     …  the tail: for each sample its time and its value, as doubles.
+ *        …     …  the appendix, as doubles. Missing ones count as 0, and zeros may follow
+ *                   lostEnd + 1, lostFrom
+ *                   for each rule a Prior, and its open bucket as it was before the newest sample (Bucket.save)
+ *
+ * A series is valid without the appendix: dkv 0.9.0 drops it with any write, and a full root has no room for the priors.
  *
  * Hot: one object shows the root of each command's series. Only `shape` and `labels` allocate.
  */
@@ -35,7 +40,9 @@ import {
   type BucketState,
   type DuplicatePolicy,
   excessOf,
+  RULES_MAX,
   type SeriesLabel,
+  type SeriesRule,
   type SeriesShape,
   textsOf,
 } from "../../../base/record/series-shape.ts";
@@ -43,7 +50,7 @@ import { PageContent } from "../collections/page.ts";
 import { ROOT_CONTENT_OFFSET } from "../collections/root.ts";
 import { viewOf } from "../trees/tree-key.ts";
 import type { PagesRoot } from "../trees/tree-pages.ts";
-import { Bucket } from "./bucket.ts";
+import { BUCKET_NUMBERS, Bucket } from "./bucket.ts";
 import type { Samples } from "./runs.ts";
 
 const LABEL_COUNT_OFFSET = 114;
@@ -51,6 +58,13 @@ const RULES_OFFSET = 120;
 const RULE_BYTES = 56;
 const SAMPLE_BYTES = 16;
 const TWO_32 = 0x1_0000_0000;
+const DOUBLE_BYTES = 8;
+const LOSS_BYTES = 2 * DOUBLE_BYTES;
+const PRIOR_NUMBERS = 1 + BUCKET_NUMBERS;
+
+/** A bucket that is only KEPT may lack samples that are older than its rule. */
+export const Prior = { NONE: 0, KEPT: 1, COMPLETE: 2 } as const;
+export type Prior = (typeof Prior)[keyof typeof Prior];
 
 /** Returns true if the root at bytes[start] is that of a series with labels. */
 export const hasLabels = (bytes: Uint8Array, start: number): boolean =>
@@ -70,19 +84,23 @@ export class SeriesRoot implements PagesRoot {
   garbage = 0;
   pageBytes = 0;
   ruleCount = 0;
+  /** The retention has dropped samples only of the times [lostFrom, lostEnd). The end is −1 if they are not known. */
+  lostFrom = 0;
+  lostEnd = -1;
   #tailOffset = RULES_OFFSET;
+  readonly #priors = new Float64Array(RULES_MAX * PRIOR_NUMBERS);
 
   /** Becomes the root of a new series, which has no version and no shape yet. */
   clear(): void {
     this.bytes.fill(0, 0, RULES_OFFSET);
     this.bytes[ROOT_CONTENT_OFFSET] = PageContent.SERIES;
     this.view.setUint16(118, RULES_OFFSET, true);
-    this.#decode();
+    this.#decode(RULES_OFFSET);
   }
 
   load(source: Uint8Array, start: number, end: number): void {
     copyBytes(source, start, end, this.bytes, 0);
-    this.#decode();
+    this.#decode(end - start);
   }
 
   /** As load(), for a value that may be damaged. Returns false unless its rules, texts and tail follow each other within it. */
@@ -96,7 +114,7 @@ export class SeriesRoot implements PagesRoot {
     return at === this.#tailOffset && (sourceCount === 0 || sourceCount === 1);
   }
 
-  #decode(): void {
+  #decode(valueBytes: number): void {
     const { bytes, view } = this;
     this.count = uint48At(bytes, 0);
     this.version = uint48At(bytes, 6);
@@ -109,10 +127,37 @@ export class SeriesRoot implements PagesRoot {
     this.pageBytes = view.getFloat64(80, true);
     this.ruleCount = view.getUint16(116, true);
     this.#tailOffset = view.getUint16(118, true);
+    this.#decodeAppendix(valueBytes);
   }
 
-  /** Writes the fields. The record's value is bytes[0, length) then. */
-  encode(): void {
+  #decodeAppendix(valueBytes: number): void {
+    const { view, length } = this;
+    let at = length + LOSS_BYTES;
+    this.lostEnd = at > valueBytes ? -1 : view.getFloat64(length, true) - 1;
+    this.lostFrom = at > valueBytes ? 0 : view.getFloat64(length + DOUBLE_BYTES, true);
+    for (let index = 0; index < this.ruleCount * PRIOR_NUMBERS; index++, at += DOUBLE_BYTES)
+      this.#priors[index] = at + DOUBLE_BYTES > valueBytes ? 0 : view.getFloat64(at, true);
+  }
+
+  /** Returns the end of the appendix. */
+  #encodeAppendix(): number {
+    const { view, length } = this;
+    let at = length + LOSS_BYTES;
+    let count = Math.min(
+      this.ruleCount,
+      Math.floor((CHUNK_BYTES - at) / (PRIOR_NUMBERS * DOUBLE_BYTES)),
+    );
+    while (count > 0 && this.priorOf(count - 1) === Prior.NONE) count--;
+    if (count === 0 && this.retention === 0 && this.lostEnd <= 0) return length;
+    view.setFloat64(length, this.lostEnd + 1, true);
+    view.setFloat64(length + DOUBLE_BYTES, this.lostFrom, true);
+    for (let index = 0; index < count * PRIOR_NUMBERS; index++, at += DOUBLE_BYTES)
+      view.setFloat64(at, this.#priors[index]!, true);
+    return at;
+  }
+
+  /** Writes the fields, and returns the length of the record's value. */
+  encode(): number {
     const { view } = this;
     view.setUint32(0, this.count >>> 0, true);
     view.setUint16(4, Math.floor(this.count / TWO_32), true);
@@ -127,8 +172,10 @@ export class SeriesRoot implements PagesRoot {
     view.setFloat64(80, this.pageBytes, true);
     view.setUint16(116, this.ruleCount, true);
     view.setUint16(118, this.#tailOffset, true);
+    return this.#encodeAppendix();
   }
 
+  /** The end of the tail. */
   get length(): number {
     return this.#tailOffset + this.tailCount * SAMPLE_BYTES;
   }
@@ -191,22 +238,48 @@ export class SeriesRoot implements PagesRoot {
     for (let at = start; at < count; at++) this.addToTail(times[at]!, values[at]!);
   }
 
+  priorOf(index: number): Prior {
+    return this.#priors[index * PRIOR_NUMBERS] as Prior;
+  }
+
   /** Makes `bucket` the open one of a rule, and returns it. */
   readRule(index: number, bucket: Bucket): Bucket {
+    this.#readState(index, bucket);
+    if (!bucket.hasDetails) return bucket;
+    if (this.priorOf(index) === Prior.NONE) bucket.estimateDetails(this.lastTime, this.lastValue);
+    else this.readPrior(index, bucket).add(this.lastTime, this.lastValue);
+    return bucket;
+  }
+
+  /** Takes the newest sample out of the result of readRule(). REQUIRES: the rule has a prior. */
+  readPrior(index: number, bucket: Bucket): Bucket {
+    return bucket.load(this.#priors, index * PRIOR_NUMBERS + 1);
+  }
+
+  /** Adds the newest sample to `bucket`, and stores that as the open one of a rule. */
+  advanceRule(index: number, bucket: Bucket, time: number, value: number, prior: Prior): void {
+    const kept = prior === Prior.NONE && bucket.hasDetails ? Prior.KEPT : prior;
+    if (kept !== Prior.NONE) bucket.save(this.#priors, index * PRIOR_NUMBERS + 1);
+    bucket.add(time, value);
+    this.writeRule(index, bucket);
+    this.#priors[index * PRIOR_NUMBERS] = kept;
+  }
+
+  #readState(index: number, bucket: Bucket): void {
     const { view } = this;
     const at = RULES_OFFSET + index * RULE_BYTES;
     bucket.aggregation = (view.getFloat64(at, true) | 0) as Aggregation;
     bucket.duration = view.getFloat64(at + 8, true);
     bucket.alignment = view.getFloat64(at + 16, true);
-    bucket.start = view.getFloat64(at + 24, true);
+    bucket.open(view.getFloat64(at + 24, true));
     bucket.count = view.getFloat64(at + 32, true);
     bucket.main = view.getFloat64(at + 40, true);
     bucket.second = view.getFloat64(at + 48, true);
-    bucket.follow(bucket.count === 0 ? -1 : this.lastTime, this.lastValue);
-    return bucket;
   }
 
+  /** Leaves the rule without a prior. */
   writeRule(index: number, bucket: Readonly<BucketState>): void {
+    this.#priors[index * PRIOR_NUMBERS] = Prior.NONE;
     const { view } = this;
     const at = RULES_OFFSET + index * RULE_BYTES;
     view.setFloat64(at, bucket.aggregation, true);
@@ -257,10 +330,7 @@ export class SeriesRoot implements PagesRoot {
       ignoredValue: this.ignoredValue,
       labels: this.labels,
       source: this.source,
-      rules: this.destinations.map((destination, index) => ({
-        ...this.readRule(index, new Bucket()),
-        destination,
-      })),
+      rules: this.destinations.map((destination, index) => this.#ruleAt(index, destination)),
     };
   }
 
@@ -276,7 +346,6 @@ export class SeriesRoot implements PagesRoot {
     bytes[113] = Number(shape.isCompressed);
     view.setUint16(LABEL_COUNT_OFFSET, shape.labels.length, true);
     this.ruleCount = shape.rules.length;
-    for (const [index, rule] of shape.rules.entries()) this.writeRule(index, rule);
     let at = this.fieldBytes;
     for (const text of textsOf(shape)) {
       view.setUint16(at, text.length, true);
@@ -284,5 +353,23 @@ export class SeriesRoot implements PagesRoot {
     }
     this.#tailOffset = at;
     tail.copy(bytes, at);
+    for (const [index, rule] of shape.rules.entries()) this.#setRule(index, rule);
+  }
+
+  #ruleAt(index: number, destination: string): SeriesRule {
+    const { lastTime: time, lastValue: value, ...state } = this.readRule(index, new Bucket());
+    const prior = this.#priors.slice(index * PRIOR_NUMBERS, (index + 1) * PRIOR_NUMBERS);
+    return { ...state, destination, prior, lineEnd: { time, value } };
+  }
+
+  #setRule(index: number, rule: SeriesRule): void {
+    const { prior, lineEnd, count } = rule;
+    this.writeRule(index, rule);
+    if (prior !== undefined) this.#priors.set(prior, index * PRIOR_NUMBERS);
+    else if (lineEnd !== undefined && count > 0 && Number.isNaN(this.lastValue)) {
+      const bucket = this.readRule(index, new Bucket());
+      bucket.follow(lineEnd.time, lineEnd.value);
+      this.advanceRule(index, bucket, this.lastTime, this.lastValue, Prior.KEPT);
+    }
   }
 }

@@ -8,9 +8,10 @@
  * Hot: add() and save() allocate only for a bucket that closes.
  */
 
-import { SERIES_FORMAT } from "../../../base/record/formats.ts";
+import { NAN_FORMAT, SERIES_FORMAT } from "../../../base/record/formats.ts";
 import { RecordType } from "../../../base/record/record.ts";
 import {
+  countsNan,
   DuplicatePolicy,
   SAMPLE_TIME_MAX,
   type SeriesShape,
@@ -23,8 +24,9 @@ import { contentOf } from "../collections/root.ts";
 import { pageSweeps, type TreeHost } from "../trees/page-sweeps.ts";
 import { TreePages } from "../trees/tree-pages.ts";
 import { Bucket } from "./bucket.ts";
+import { SeriesRetention } from "./retention.ts";
 import { Samples } from "./runs.ts";
-import { SeriesRoot } from "./series-root.ts";
+import { Prior, SeriesRoot } from "./series-root.ts";
 import { StoredSamples } from "./stored-samples.ts";
 
 /** Pages that a command frees, beside as many as it has created. */
@@ -35,12 +37,15 @@ export interface Sample {
   readonly value: number;
 }
 
-export interface ClosedBucket extends Sample {
+/** The result of a bucket that has closed, or a late sample for a closed bucket that is not whole. */
+export interface RuleOutput extends Sample {
   readonly rule: number;
+  readonly amends?: { readonly grid: Bucket; readonly old: number | undefined };
 }
 
-/** Only the first two change the series. A `late` sample is not after the newest one, and leaves the rules out of date. */
-export type AddOutcome = "appended" | "late" | "ignored" | "blocked" | "too old";
+export type RefusedOutcome = "blocked" | "mixed with NaN" | "too old";
+/** Only the first two change the series. A `late` sample leaves buckets out of date until SeriesRules.repair(). */
+export type AddOutcome = "added" | "late" | "ignored" | RefusedOutcome;
 
 const bucket = new Bucket();
 const single = new Samples();
@@ -59,10 +64,13 @@ export class Series {
   readonly root = new SeriesRoot();
   readonly pages: TreePages;
   readonly samples: StoredSamples;
+  readonly retention: SeriesRetention;
   /** A key that does not exist is shown as an empty series. It needs reshape() before any other change. */
   exists = false;
-  /** The buckets that add() has closed since open(). */
-  closed: ClosedBucket[] = [];
+  /** The changes for destinations that add() has made since open(). */
+  outputs: RuleOutput[] = [];
+  /** While this is set, save() drops no samples. open() clears it. */
+  awaitsRepair = false;
   /** True if the root names a source whose rule has ended. Only SeriesRules.openForAdd() finds that out. */
   hasLostSource = false;
   #isReshaped = false;
@@ -76,6 +84,7 @@ export class Series {
     this.#sweeps = pageSweeps(records, host, this);
     this.pages = new TreePages(records, this.root);
     this.samples = new StoredSamples(this.root, this.pages);
+    this.retention = new SeriesRetention(this.root, this.samples);
   }
 
   /** Shows the selected key. Throws WRONG_TYPE. */
@@ -117,8 +126,8 @@ export class Series {
   #begin(exists: boolean, expiry: number): void {
     this.exists = exists;
     this.#expiry = expiry;
-    this.#isReshaped = this.hasLostSource = false;
-    if (this.closed.length > 0) this.closed = [];
+    this.#isReshaped = this.hasLostSource = this.awaitsRepair = this.samples.hasGrown = false;
+    if (this.outputs.length > 0) this.outputs = [];
     this.pages.open();
     this.samples.tree.top = this.root.top;
   }
@@ -148,16 +157,11 @@ export class Series {
 
   /** Throws a Refusal while a node of the cluster would not read a series. REQUIRES: the shape has no excess. */
   reshape(shape: SeriesShape): void {
-    this.#records.raiseFormat(SERIES_FORMAT);
-    // Hidden samples stay away if the retention grows, and a shorter one frees its space at once.
-    this.#removeHidden();
-    this.root.shape = shape;
-    this.#removeHidden();
+    this.#records.raiseFormat(shape.rules.some(countsNan) ? NAN_FORMAT : SERIES_FORMAT);
+    this.retention.change(() => {
+      this.root.shape = shape;
+    });
     this.#isReshaped = true;
-  }
-
-  #removeHidden(): void {
-    this.samples.remove(0, this.samples.keptFrom - 1);
   }
 
   /** True if add() needs SeriesRules.openForAdd() first: the destination of a rule ignores no sample. */
@@ -169,16 +173,54 @@ export class Series {
   add(time: number, value: number, policy: DuplicatePolicy): AddOutcome {
     const { root, samples } = this;
     if (policy === DuplicatePolicy.last && this.#isIgnored(time, value)) return "ignored";
+    if (Number.isNaN(value)) this.#records.raiseFormat(NAN_FORMAT);
     if (time > root.lastTime) {
       for (let rule = 0; rule < root.ruleCount; rule++) this.#addToRule(rule, time, value);
       samples.put(time, value);
-      return "appended";
+      return "added";
     }
     if (time < samples.keptFrom) return "too old";
     const old = samples.valueAt(time);
     if (old !== undefined && policy === DuplicatePolicy.block) return "blocked";
-    samples.put(time, old === undefined ? value : merged(policy, old, value));
-    return "late";
+    if (
+      old !== undefined &&
+      policy >= DuplicatePolicy.min &&
+      Number.isNaN(old) !== Number.isNaN(value)
+    )
+      return "mixed with NaN";
+    const stored = old === undefined ? value : merged(policy, old, value);
+    let isLate = false;
+    for (let rule = 0; rule < root.ruleCount; rule++)
+      if (!this.#tryUpdateRule(rule, time, old, stored)) isLate = true;
+    samples.put(time, stored);
+    this.awaitsRepair ||= isLate;
+    return isLate ? "late" : "added";
+  }
+
+  /** Passes a sample that is not after the newest one to a rule. Returns false if its bucket has to be read instead. */
+  #tryUpdateRule(rule: number, time: number, old: number | undefined, value: number): boolean {
+    const { root } = this;
+    const start = root.readRule(rule, bucket).startOf(time);
+    const isWhole = this.retention.isWhole(bucket, start);
+    const prior = root.priorOf(rule);
+    if (time === root.lastTime && prior !== Prior.NONE) {
+      root.advanceRule(rule, root.readPrior(rule, bucket), time, value, prior);
+      return prior === Prior.COMPLETE || !isWhole;
+    }
+    if (isWhole) return false;
+    if (start < bucket.startOf(root.lastTime))
+      this.outputs.push({
+        rule,
+        time: Math.max(0, start),
+        value,
+        amends: { grid: new Bucket(bucket), old },
+      });
+    else {
+      bucket.start = start;
+      bucket.amend(old, value);
+      root.writeRule(rule, bucket);
+    }
+    return true;
   }
 
   #isIgnored(time: number, value: number): boolean {
@@ -190,22 +232,22 @@ export class Series {
   }
 
   #addToRule(rule: number, time: number, value: number): void {
-    const isOpen = this.root.readRule(rule, bucket).count > 0;
-    if (isOpen && time < bucket.end) bucket.add(time, value);
-    else {
-      if (isOpen)
-        this.closed.push({ rule, time: bucket.time, value: bucket.close(bucket.end, time, value) });
-      bucket.begin(bucket.startOf(time), time, value);
+    const { root } = this;
+    const { count, start, end } = root.readRule(rule, bucket);
+    if (count > 0 ? time >= end : bucket.startOf(time) !== start) {
+      // As in Redis, a bucket that has only NaN interrupts the line of `twa`.
+      if (count === 0) bucket.follow(-1, 0);
+      else this.outputs.push({ rule, time: bucket.time, value: bucket.close(end, time, value) });
+      bucket.open(bucket.startOf(time));
     }
-    this.root.writeRule(rule, bucket);
+    root.advanceRule(rule, bucket, time, value, root.priorOf(rule));
   }
 
   /** Removes the samples from `from` to `to`, and returns their number. Changes nothing if that is 0. */
   remove(from: number, to: number): number {
     const count = this.samples.countBetween(from, to);
     if (count === 0) return 0;
-    // The retention counts from the newest sample, which may go.
-    this.#removeHidden();
+    this.retention.noteDeletion(from, to);
     this.samples.remove(from, to);
     return count;
   }
@@ -214,25 +256,25 @@ export class Series {
   save(): void {
     const { root } = this;
     const records = this.#records;
-    this.#flush();
+    const length = this.#flush();
     // Only an appended root uses up its version, and tells the index of its labels.
-    if (this.#isReshaped)
-      records.append(RecordType.PAGED, 0, root.bytes, 0, root.length, this.#expiry);
-    else records.changeRoot(this.#position, root, root.length, this.#expiry, true);
+    if (this.#isReshaped) records.append(RecordType.PAGED, 0, root.bytes, 0, length, this.#expiry);
+    else records.changeRoot(this.#position, root, length, this.#expiry, true);
     if (root.garbage !== 0) this.#sweeps.start(root.version);
   }
 
   /** Writes the pages, and returns a copy of the root instead of writing it. */
   saveStaged(): Buffer {
-    this.#flush();
-    return Buffer.from(this.root.bytes.subarray(0, this.root.length));
+    return Buffer.from(this.root.bytes.subarray(0, this.#flush()));
   }
 
-  #flush(): void {
+  /** Returns the length of the root. */
+  #flush(): number {
     const { root, pages } = this;
+    if (this.samples.hasGrown && !this.awaitsRepair) this.retention.trim();
     if (pages.hasDropped || pages.createdCount > 0) pages.collectShare(COMMAND_PAGES);
     root.top = this.samples.tree.top;
     pages.flush();
-    root.encode();
+    return root.encode();
   }
 }

@@ -20,13 +20,15 @@ const run = new Samples();
 export class StoredSamples {
   readonly #root: SeriesRoot;
   readonly tree: ItemTree;
+  /** Set whenever the tree gets another run. */
+  hasGrown = false;
 
   constructor(root: SeriesRoot, pages: TreePages) {
     this.#root = root;
     this.tree = new ItemTree(pages, true, LEAF_BYTES, true);
   }
 
-  /** The retention hides all earlier samples. They go with their whole run. */
+  /** The retention hides all earlier samples. retention.ts drops them later. */
   get keptFrom(): number {
     const { retention, lastTime } = this.#root;
     return retention === 0 ? 0 : Math.max(0, lastTime - retention);
@@ -79,8 +81,12 @@ export class StoredSamples {
       this.#insertRun(0, middle);
       this.#insertRun(middle, run.count);
     }
-    if (isSplit && this.keptFrom > 0 && this.#seek(this.keptFrom))
-      this.#removeRuns(0, this.tree.rank);
+    this.hasGrown ||= isSplit;
+  }
+
+  /** Removes the runs before that of `time`. */
+  removeRunsBefore(time: number): void {
+    if (this.#seek(time)) this.#removeRuns(0, this.tree.rank);
   }
 
   #refillTail(): void {
@@ -145,7 +151,11 @@ export class StoredSamples {
 
   /** Adds the oldest samples of a range to `into`, until that has `countMax`. */
   read(from: number, to: number, countMax: number, into: Samples): void {
-    const first = Math.max(from, this.keptFrom);
+    this.readStored(Math.max(from, this.keptFrom), to, countMax, into);
+  }
+
+  /** As read(), with the hidden samples. */
+  readStored(first: number, to: number, countMax: number, into: Samples): void {
     for (let isTail = this.#load(first), at = run.countBefore(first); ; at = 0) {
       for (; at < run.count; at++) {
         if (run.times[at]! > to || into.count >= countMax) return;
@@ -160,7 +170,10 @@ export class StoredSamples {
 
   /** As read(), the newest first. */
   readBackward(from: number, to: number, countMax: number, into: Samples): void {
-    const first = Math.max(from, this.keptFrom);
+    this.readStoredBackward(Math.max(from, this.keptFrom), to, countMax, into);
+  }
+
+  readStoredBackward(first: number, to: number, countMax: number, into: Samples): void {
     if (first > to) return;
     for (let isTail = this.#load(to); ; isTail = false) {
       for (let at = run.countBefore(to + 1) - 1; at >= 0; at--) {

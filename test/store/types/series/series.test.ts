@@ -65,8 +65,9 @@ test("the retention frees the room of old samples", async () => {
 
 test.each([
   ["TS.ALTER s RETENTION 0", "8,1,9,1"],
-  ["TS.DEL s 9 9", "8,1"],
-])("%s brings no sample back", async (line, left) => {
+  ["TS.DEL s 9 9", "7,1,8,1"],
+  ["TS.DEL s 8 8", "9,1"],
+])("%s brings no sample back that the remaining ones have hidden", async (line, left) => {
   expect(await ask("TS.ALTER s RETENTION 1", fill(10), line, "TS.RANGE s - +")).toBe(left);
 });
 

@@ -1,0 +1,172 @@
+/** Samples that come late, are replaced or are taken back, beside a retention and rules. */
+import { describe, expect, spyOn, test } from "bun:test";
+import { Aggregation } from "../../../src/base/record/series-shape.ts";
+import { StoredSamples } from "../../../src/store/types/series/stored-samples.ts";
+import { manySamples, times, useSeriesNode } from "./series-node.ts";
+
+const { ask } = useSeriesNode();
+const NAMES = Object.keys(Aggregation);
+const FAR = 1e15;
+const RESTORE = "EVAL redis.call('RESTORE',KEYS[1],0,redis.call('DUMP',KEYS[1]),'REPLACE') 1 s";
+const text = async (...lines: string[]) => `${await ask(...lines)}`;
+const figure = async (name: string) =>
+  Number((await text("TS.INFO s")).split(`${name},`)[1]!.split(",")[0]);
+
+/** The destination of each rule is named by the key and the aggregation. */
+const create = (key: string, retention: number, duration: number, names = NAMES) =>
+  ask(
+    `TS.CREATE ${key} RETENTION ${retention} DUPLICATE_POLICY LAST`,
+    ...names.map(
+      (name) =>
+        `TS.CREATE ${key}:${name}; TS.CREATERULE ${key} ${key}:${name} AGGREGATION ${name} ${duration}`,
+    ),
+  );
+
+const resultsOf = (key: string, names = NAMES) =>
+  ask("MULTI", ...names.map((name) => `TS.RANGE ${key}:${name} - + LATEST`), "EXEC");
+
+/** Sends lines to the series `s`, and to `all`, which has no retention. */
+const toBoth = (...lines: string[]) =>
+  ask(...lines, ...lines.map((line) => line.replaceAll(" s ", " all ")));
+
+/** Returns the number of samples that the lines read. A command that takes long runs twice. */
+async function samplesRead(...lines: string[]): Promise<number> {
+  const { readStored } = StoredSamples.prototype;
+  let count = 0;
+  using _ = spyOn(StoredSamples.prototype, "readStored").mockImplementation(function (
+    this: StoredSamples,
+    ...parts
+  ) {
+    readStored.apply(this, parts);
+    count += parts[3].count;
+  });
+  await ask(...lines);
+  return count;
+}
+
+describe("TS.DEL", () => {
+  test.each([
+    [5000, 1, "PING"],
+    [640, 1, "PING"],
+    [50_000, 10, "PING"],
+    [641, 64, "PING"],
+    [640, 1, "TS.ALTER s LABELS a 1; RENAME s t; RENAME t s"],
+  ])(
+    "keeps %d samples when it takes back %d outliers, after %s",
+    async (count, outliers, lines) => {
+      await create("s", count, 100, ["sum"]);
+      await ask("TS.ALTER s:sum RETENTION 300", manySamples("s", count));
+      const before = await resultsOf("s", ["sum"]);
+      await ask(...times(outliers, (at) => `TS.ADD s ${FAR + 5 * at} 7`), lines);
+      expect(await ask(`TS.DEL s ${FAR} +`)).toBe(outliers);
+      expect(await figure("totalSamples")).toBe(count);
+      expect(await resultsOf("s", ["sum"])).toEqual(before);
+    },
+  );
+
+  test("leaves a destination's samples before its range", async () => {
+    await create("s", 0, 10, ["avg"]);
+    await ask("TS.MADD s 0 1 s 500 9 s:avg 10 2 s:avg 490 3; TS.DEL s 500 +");
+    expect(await text("TS.ADD s 600 1; TS.RANGE s:avg - +")).toBe("0,1,10,2,490,3");
+  });
+
+  test("cuts no bucket that has lost samples, and opens one again with its result", async () => {
+    await create("s", 10, 1000, ["sum"]);
+    await ask(manySamples("s", 500), "TS.ALTER s RETENTION 0; TS.ADD s 5000 1; TS.DEL s 5000 +");
+    expect(await ask("TS.DEL s 495 495")).toContain("beyond the series retention");
+    expect(await text("TS.GET s:sum LATEST")).toBe("0,500");
+    expect(await text("TS.DEL s - +; TS.MADD s 1 1 s 2 2; TS.DEL s 1 1; TS.GET s:sum LATEST")).toBe(
+      "0,2",
+    );
+  });
+});
+
+describe("a late sample", () => {
+  test.each([
+    ["a closed bucket", 1000, "TS.ADD s 999 5; TS.ADD s 998 -3"],
+    [
+      "an open bucket",
+      5000,
+      "TS.ADD s 1501 5; TS.INCRBY s 9 TIMESTAMP 1998; TS.DECRBY s 8 TIMESTAMP 1998",
+    ],
+    [
+      "a bucket that its command leaves behind",
+      1000,
+      `TS.MADD s 999 5 ${times(500, (at) => `s ${2000 + 20 * at} 1`).join(" ")}`,
+    ],
+  ])("keeps the hidden samples of %s in each result", async (_, duration, lines) => {
+    await create("s", 1000, duration);
+    await create("all", 0, duration);
+    await toBoth(manySamples("s", 1000, 2), lines);
+    expect(await resultsOf("s")).toEqual(await resultsOf("all"));
+  });
+
+  test.each([
+    ["an import", RESTORE],
+    ["a longer retention", "TS.ALTER s RETENTION 5000"],
+  ])("is added to a result whose samples are gone after %s", async (_, line) => {
+    const names = ["sum", "count", "min", "max", "first", "last"];
+    await create("s", 1000, 1000, [...names, "avg"]);
+    await create("all", 0, 1000, names);
+    await toBoth(manySamples("s", 1000, 2));
+    await ask(line);
+    await toBoth("TS.MADD s 999 5 s 998 -4");
+    expect(await resultsOf("s", names)).toEqual(await resultsOf("all", names));
+    expect(await text("TS.GET s:avg")).toBe("0,1");
+  });
+
+  test("is added to an open bucket that is too long to keep its samples", async () => {
+    const names = NAMES.filter((name) => name !== "twa");
+    await create("s", 10, FAR, names);
+    await create("all", 0, FAR, names);
+    await toBoth(manySamples("s", 5000, 2), "TS.MADD s 9995 5 s 9996 -4 s 9998 3 s 9997 nan");
+    expect(await resultsOf("s", names)).toEqual(await resultsOf("all", names));
+    expect(await figure("memoryUsage")).toBeLessThan(3000);
+  });
+
+  test("in each command does not stop the retention", async () => {
+    await create("s", 100, 50, ["avg"]);
+    for (let start = 200; start < 10_000; start += 200)
+      await ask(`TS.MADD s ${start - 5} 2 ${times(200, (at) => `s ${start + at} 1`).join(" ")}`);
+    expect(await figure("memoryUsage")).toBeLessThan(2000);
+  });
+
+  test("shares one read of its bucket with all samples and rules of its command", async () => {
+    await create("s", 0, 9000);
+    await create("all", 0, 9000);
+    await toBoth(manySamples("s", 5000, 2));
+    const late = times(300, (at) => `${at % 2 ? "s" : "all"} ${8001 - 2 * at} 2`);
+    expect(await samplesRead(`TS.MADD ${late.join(" ")}`)).toBeWithin(9000, 20_000);
+    expect(await text("TS.GET s:sum")).toBe("0,4800");
+  });
+});
+
+test("only the first change of a newest sample reads a bucket", async () => {
+  await create("s", 0, 100);
+  await create("all", 0, 100);
+  await toBoth(manySamples("s", 50), "TS.ADD s 49 2");
+  const lines = [
+    "TS.MADD s 50 1e20 s 50 nan s 50 -9 s 50 1.5 s 100 1 s 101 1",
+    "TS.ALTER s LABELS a 1; TS.INCRBY s 2 TIMESTAMP 101",
+  ];
+  expect(await samplesRead(...lines)).toBe(0);
+  await ask("TS.MADD all 50 1.5 all 100 1 all 101 3");
+  expect(await resultsOf("s")).toEqual(await resultsOf("all"));
+});
+
+test.each([1.7e9, 1e15])(
+  "deviations are right for values near %d, in ranges and rules",
+  async (base) => {
+    const expected = {
+      "var.p": 14 / 9,
+      "var.s": 7 / 3,
+      "std.p": Math.sqrt(14 / 9),
+      "std.s": Math.sqrt(7 / 3),
+    };
+    await create("s", 0, 10, Object.keys(expected));
+    await ask(...[1, 2, 4].map((at) => `TS.ADD s ${at} ${base + at}`));
+    for (const [name, value] of Object.entries(expected))
+      for (const line of [`TS.RANGE s - + AGGREGATION ${name} 10`, `TS.GET s:${name} LATEST`])
+        expect(Number((await text(line)).slice(2))).toBeCloseTo(value, 12);
+  },
+);
