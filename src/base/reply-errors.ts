@@ -33,7 +33,10 @@ export const EXPIRY_UNDECLARED = new WritersRead(
   "TRYAGAIN the key expires just now, and only the writer can tell whether it has",
 );
 
-export const OUT_OF_MEMORY = new Refusal(
+/** The unit needs more log or memory than one unit may have. */
+export class TooLarge extends Refusal {}
+
+export const OUT_OF_MEMORY = new TooLarge(
   "OOM the values of this command need more memory than maxmemory leaves for them (a quarter of it for all clients): use fewer or shorter values at once, or raise maxmemory",
 );
 

@@ -5,6 +5,7 @@
  */
 
 import { equalBytes } from "../base/bytes/bytes.ts";
+import { countWork } from "../base/progress.ts";
 import { EXPIRY_MAX, KEY_BYTES_MAX } from "../base/record/record.ts";
 import { exactlyIntegerAt, INT64_MAX, INT64_MIN, integerAt } from "../base/text/integer.ts";
 import type { Request } from "../resp/request.ts";
@@ -22,6 +23,7 @@ const NAMES_BYTES_MAX = 16_384;
 
 /** Reads argument `index` with integerAt; NaN for a large argument. */
 export const integerArgument = (request: Request, index: number): number => {
+  countWork(1);
   if (request.isLarge(index)) return Number.NaN;
   return integerAt(request.bytes, request.starts[index]!, request.ends[index]!);
 };
@@ -50,6 +52,7 @@ export const isReversedFromEnd = (
 
 /** Whether argument `index` is `word`, ignoring case. REQUIRES: `word` is in lower case. */
 export const isWord = (request: Request, index: number, word: string): boolean => {
+  countWork(1);
   const start = request.starts[index]!;
   if (start < 0 || request.ends[index]! - start !== word.length) return false;
   const bytes = request.bytes;

@@ -19,8 +19,8 @@ import type { CommandSpec } from "./table/command-table.ts";
 /** A held unit as its commands see it (command-steps.ts). */
 export interface UnitSlices {
   isDue(): boolean;
-  /** The command that is half done. `takeUp` selects its key again. */
-  paused: { readonly steps: Steps; takeUp(): void } | undefined;
+  /** The command that is half done, and its reply so far. `takeUp` selects its key again. */
+  paused: { readonly steps: Steps; readonly header: Buffer; takeUp(): void } | undefined;
 }
 
 /** Time that a dismissed client has left to get its last reply. A write is committed or has failed by then. */

@@ -3,25 +3,22 @@
 import type { Clock } from "../base/clock.ts";
 import { CorruptionError } from "../base/errors.ts";
 import { CommandError, Refusal } from "../base/reply-errors.ts";
-import { Interrupt, PREPARING } from "../store/units/interrupt.ts";
+import { PREPARING } from "../store/units/interrupt.ts";
 import { refusalOfRights } from "./access/denials.ts";
 import { ElementsMissing } from "./clients/elements-missing.ts";
 import type { Transaction } from "./clients/transaction.ts";
 import { isDivided } from "./command-parts.ts";
+import { callHeld, runSteps, TAKES_LONG } from "./command-steps.ts";
 import type { Handler, Handlers, RunningClient } from "./handler.ts";
 import { sourceOf } from "./internal-errors.ts";
 import { bindHandlers } from "./table/command-table.ts";
 
-/** The command runs again from its start, in slices of a held unit (scripts/long-command.ts). */
-export const TAKES_LONG = new Interrupt("the command continues in slices");
-/** A command of a held unit continues in the next slice, and nothing is taken back (command-steps.ts). */
-export const PAUSED = new Interrupt("the command pauses");
 /** A transaction that takes longer continues in slices. */
 const AT_ONCE_MICROS_MAX = 50_000;
 /** A transaction with more commands begins in slices: they would take longer. */
 const AT_ONCE_COMMANDS_MAX = 65_536;
 
-/** Notes the command for the log, unless `error` is routine. Within EXEC or a script, the innermost command comes first. */
+/** Notes the command for the log, unless `error` is routine. Within EXEC or a script, the innermost command comes first. Returns what to throw. */
 const noted = (client: RunningClient, error: unknown): unknown => {
   const { context, work } = client;
   const isRoutine =
@@ -30,7 +27,7 @@ const noted = (client: RunningClient, error: unknown): unknown => {
     error instanceof CorruptionError ||
     (context.store.isInterrupt(error) && error !== PREPARING);
   if (!isRoutine) work.source ??= sourceOf(context);
-  return error;
+  return context.store.jobs.reconsider(error);
 };
 
 export class Executor {
@@ -61,7 +58,9 @@ export class Executor {
     const { uses, indexes } = client.context.server.store;
     uses?.begin(!client.isNoTouch);
     try {
-      handler(client.context);
+      const { context, slices } = client;
+      const steps = slices === undefined ? handler(context) : callHeld(context, handler, slices);
+      if (steps !== undefined) runSteps(context, steps, start);
     } catch (error) {
       if (!(error instanceof CommandError)) throw noted(client, error);
       client.reply.truncate(start);

@@ -16,6 +16,7 @@ import type { Host } from "../base/process/host.ts";
 import type { Config } from "../config/config.ts";
 import type { ReplyWriter } from "../resp/reply-writer.ts";
 import type { Request } from "../resp/request.ts";
+import type { Steps } from "../store/jobs/job.ts";
 import type { Store } from "../store/store.ts";
 import type { DenialLog } from "./access/denial-log.ts";
 import type { Users } from "./access/users.ts";
@@ -107,5 +108,8 @@ export interface RunningClient extends Client {
   readonly context: CommandContext;
 }
 
-export type Handler = (context: CommandContext) => void;
+/** A handler replies at once, or returns the steps that do (command-steps.ts). */
+// biome-ignore lint/suspicious/noConfusingVoidType: most handlers are declared as void.
+export type HandlerResult = Steps | void;
+export type Handler = (context: CommandContext) => HandlerResult;
 export type Handlers = Readonly<Record<string, Handler>>;

@@ -8,6 +8,7 @@
  * its writes, its messages, and its reply so far. REQUIRES: leave() comes before every `await`.
  */
 
+import { counted } from "../base/progress.ts";
 import { WorkGroup } from "../base/scheduler.ts";
 import { freePiece, type Piece } from "../resp/reply-writer.ts";
 import type { Request } from "../resp/request.ts";
@@ -16,7 +17,7 @@ import type { RevokeHold } from "../store/units/hold.ts";
 import { COLD_READ, Interrupt } from "../store/units/interrupt.ts";
 import type { User } from "./access/user.ts";
 import type { UnitSlices } from "./client.ts";
-import { PAUSED } from "./executor.ts";
+import { PAUSED } from "./command-steps.ts";
 import type { RunningClient, ServerContext } from "./handler.ts";
 import { keyIndexes } from "./table/command-keys.ts";
 import type { CommandSpec } from "./table/command-table.ts";
@@ -256,7 +257,8 @@ export class HeldUnit implements UnitSlices {
 }
 
 function keysOf(spec: CommandSpec, request: Request): Buffer[] {
-  return keyIndexes(spec, request)
+  return counted(keyIndexes(spec, request))
     .filter((at) => !request.isLarge(at))
-    .map((at) => Buffer.from(request.bytes.subarray(request.starts[at], request.ends[at])));
+    .map((at) => Buffer.from(request.bytes.subarray(request.starts[at], request.ends[at])))
+    .toArray();
 }

@@ -1,5 +1,6 @@
 /** What the log and the client learn of an unexpected error in a command (store/units/boundary.ts). */
 import { latin1Of } from "../base/bytes/bytes.ts";
+import { counted } from "../base/progress.ts";
 import type { ErrorSource } from "../store/units/interrupt.ts";
 import type { Client } from "./client.ts";
 import type { CommandContext } from "./handler.ts";
@@ -16,7 +17,8 @@ export function sourceOf({ request, store, client }: CommandContext): ErrorSourc
   const keyAt = (at: number): string => latin1Of(bytes, starts[at]!, ends[at]!);
   const places = placesOfKeys(spec, request).filter((at) => !request.isLarge(at));
   const selected = places.length > 1 ? store.selectedKey : undefined;
-  const place = places.find((at) => selected === undefined || keyAt(at) === selected) ?? places[0];
+  const place =
+    counted(places).find((at) => selected === undefined || keyAt(at) === selected) ?? places[0];
   const key = place === undefined ? undefined : keyAt(place);
   return { work: spec.name, database: client.database, key };
 }

@@ -78,6 +78,10 @@ export class NodeAuthority {
     return this.#options.authority.isServing;
   }
 
+  get isQuorumSilent(): boolean {
+    return this.#options.authority.admission === "no-replicas";
+  }
+
   /** Resolves when commands that show or write data may run again; undefined if they may run now. */
   get suspension(): Promise<void> | undefined {
     return this.#suspension?.promise;

@@ -6,6 +6,7 @@
  * What has been looked at is not looked at again: a reply of megabytes in thousands of chunks costs each byte once.
  */
 import { unreachable } from "../base/assert.ts";
+import { countWork } from "../base/progress.ts";
 
 const LF = 0x0a;
 const ZERO = 0x30;
@@ -41,6 +42,7 @@ export class ReplyScanner {
   scan(bytes: Uint8Array, start: number, end: number): number {
     let at = start;
     while (at < end) {
+      countWork(1);
       at = this.#bulkBytes > 0 ? this.#skipBulk(at, end) : this.#readLine(bytes, at, end);
       if (this.#values > 0) continue;
       this.#values = 1;

@@ -12,6 +12,7 @@ import { copyFewBytes } from "../base/bytes/bytes.ts";
 import { releasePages } from "../base/memory/memory-pages.ts";
 import { ObjectPool } from "../base/memory/object-pool.ts";
 import { freeBuffer, moveBytes, newSpareList } from "../base/memory/slab-pool.ts";
+import { countBytes } from "../base/progress.ts";
 
 /** The smallest buffer of the pool; each class is twice as large as the one before. */
 const POOLED_BYTES = 16 * 1024;
@@ -164,6 +165,7 @@ export class ReplyWriter {
 
   /** Room for `count` more bytes. */
   ensure(count: number): void {
+    countBytes(count);
     if (this.buffer.length - this.length >= count) return;
     this.#grow(count);
   }

@@ -1,6 +1,7 @@
 /** Requests as the bytes that clients send, for another node or server: arrays of bulk strings. */
 import { copyFewBytes } from "../base/bytes/bytes.ts";
 import { releasePages } from "../base/memory/memory-pages.ts";
+import { countWork } from "../base/progress.ts";
 import type { Request } from "./request.ts";
 
 const CRLF = Buffer.from("\r\n");
@@ -64,6 +65,7 @@ export function encodeRequest(request: Request, indexes?: readonly (number | str
   const parts: Buffer[] = [];
   let small: Uint8Array[] = [Buffer.from(`*${chosen.length}\r\n`)];
   for (const index of chosen) {
+    countWork(1);
     if (typeof index === "string") {
       small.push(Buffer.from(`$${index.length}\r\n${index}\r\n`, "latin1"));
       continue;
@@ -134,6 +136,7 @@ const writeArguments = (
 ): number => {
   let at = from;
   for (let i = first; i < end; i++) {
+    countWork(1);
     const start = starts[i]!;
     const size = ends[i]! - start;
     at = writePrefix(target, at, DOLLAR, size);
@@ -165,6 +168,7 @@ const writePrefix = (target: Buffer, start: number, marker: number, value: numbe
 export function* requestPieces(request: Request): Generator<Uint8Array> {
   yield Buffer.from(`*${request.count}\r\n`);
   for (let index = 0; index < request.count; index++) {
+    countWork(1);
     yield Buffer.from(`$${request.byteLength(index)}\r\n`);
     yield* request.pieces(index);
     yield CRLF;

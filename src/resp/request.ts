@@ -6,6 +6,7 @@
  * `starts[i]` is −1 − (their index in `large`).
  */
 import { freeBuffer, SlabPool, SlabWriter } from "../base/memory/slab-pool.ts";
+import { copyCounted, countBytes, countWork } from "../base/progress.ts";
 
 /** Longer arguments are never copied into one buffer: a 100 MB copy would stall every other client. */
 export const LARGE_ARGUMENT_BYTES = 1 << 20;
@@ -62,6 +63,7 @@ export class LargeArgument {
     for (const [index, piece] of pieces.entries()) {
       const start = at;
       at += piece.copy(home, at);
+      countBytes(piece.length);
       if (this.#isShown) continue;
       pieces[index] = home.subarray(start, at);
       this.#pool.giveAll(this.#slabs.splice(0, 1));
@@ -115,6 +117,7 @@ export class Request {
 
   /** Argument `index` in pieces, one for what is not large. */
   pieces(index: number): readonly Uint8Array[] {
+    countWork(1);
     const start = this.starts[index]!;
     if (start < 0) return this.large[-1 - start]!.pieces;
     return [this.bytes.subarray(start, this.ends[index]!)];
@@ -139,7 +142,7 @@ export class Request {
         large.moveTo(bytes, length);
         length += large.byteLength;
       } else {
-        this.bytes.copy(bytes, length, start, end);
+        copyCounted(this.bytes, start, end, bytes, length);
         length += end - start;
       }
       this.ends[index] = length;
@@ -156,25 +159,28 @@ export class Request {
   copyTo(index: number, target: Uint8Array, at: number): void {
     const start = this.starts[index]!;
     if (start >= 0) {
-      this.bytes.copy(target, at, start, this.ends[index]!);
+      copyCounted(this.bytes, start, this.ends[index]!, target, at);
       return;
     }
     let position = at;
     for (const piece of this.large[-1 - start]!.pieces) {
       target.set(piece, position);
       position += piece.length;
+      countBytes(piece.length);
     }
   }
 
   /** Argument as text (UTF-8); for options, patterns and messages, not for the hot path. */
   text(index: number): string {
     if (this.isLarge(index)) this.materialize();
+    countBytes(this.byteLength(index));
     return this.bytes.toString("utf8", this.starts[index]!, this.ends[index]!);
   }
 
   /** Argument as one character per byte, which keeps arbitrary bytes apart and restorable. */
   latin1(index: number): string {
     if (this.isLarge(index)) this.materialize();
+    countBytes(this.byteLength(index));
     return this.bytes.toString("latin1", this.starts[index]!, this.ends[index]!);
   }
 

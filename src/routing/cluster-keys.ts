@@ -25,7 +25,8 @@ import { POSITIONS } from "../store/keyspace/scan.ts";
 import { ClientRouting, type RoutedClient } from "./client-routing.ts";
 import { askNode, type RoutedNode } from "./forward-unit.ts";
 import { type Forwarding, SLOT_NOT_SERVED } from "./forwarding.ts";
-import { type ForwardPlan, LostOwners } from "./lane.ts";
+import type { ForwardPlan } from "./lane.ts";
+import { LostOwners } from "./lost-owners.ts";
 import type { Redirects } from "./redirects.ts";
 
 const SLOT_POSITIONS = POSITIONS / SLOT_COUNT;

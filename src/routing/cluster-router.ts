@@ -18,6 +18,7 @@
  */
 
 import type { Clock } from "../base/clock.ts";
+import type { Logger } from "../base/logger.ts";
 import type { MemoryAccount } from "../base/memory/memory-account.ts";
 import { type SlotHash, slotOfKeySlot, slotOfName } from "../base/slots/slot.ts";
 import { CLUSTER_LOST } from "../cluster/current-topology.ts";
@@ -71,6 +72,7 @@ const VOID: Route = { kind: "void" };
 const NO_REPLY = Buffer.alloc(0);
 
 export interface RouterParts {
+  readonly logger: Logger;
   readonly node: RoutedNode;
   readonly account: MemoryAccount;
   readonly config: Config;
@@ -226,6 +228,8 @@ export class ClusterRouter implements Router {
     this.forwarding = new Forwarding({
       account: parts.account,
       clock,
+      logger: parts.logger,
+      writerTimeoutMs: () => config.get("cluster-writer-timeout"),
       topology: node.topology,
       forwarder,
       users: parts.users,

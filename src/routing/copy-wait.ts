@@ -84,6 +84,7 @@ export class CopyWait {
     const given = commandPlan(client, client.lastCommand!, this.#slot, finish);
     const again = (): ForwardPlan => ({
       ...given,
+      onlyWaits: true,
       ticket: this.#ticket,
       bytes: this.#nextRequest() ?? given.bytes,
       again,

@@ -8,7 +8,8 @@ import { elementsOf } from "../resp/reply-splitter.ts";
 import { encodeRequest, encodeWords } from "../resp/request-encoder.ts";
 import type { RoutedClient } from "./client-routing.ts";
 import { lostOwnersOf } from "./forwarding.ts";
-import { type ForwardPlan, LostOwners } from "./lane.ts";
+import type { ForwardPlan } from "./lane.ts";
+import { LostOwners } from "./lost-owners.ts";
 import type { RemoteWatch } from "./remote-watch.ts";
 import type { ScriptTexts } from "./script-texts.ts";
 
@@ -43,6 +44,7 @@ export function commandPlan(
     isWrite: spec.mayWrite,
     hasScript: spec.isScript,
     lostOwners: lostOwnersOf(spec),
+    describe: () => spec.name,
     bytes: encodeRequest(client.request),
     requests: 1,
     whenRefused: undefined,
@@ -101,6 +103,7 @@ export function transactionPlan(
     isWrite: specs.some((spec) => spec.mayWrite || spec.isPublishing),
     hasScript: specs.some((spec) => spec.isScript),
     lostOwners: specs.every((spec) => spec.has(FLAG_FAST)) ? undefined : new LostOwners(),
+    describe: () => `exec of ${[...new Set(specs)].map(({ name }) => name).join(", ")}`,
     bytes: [MULTI, ...joined(encoded), EXEC],
     requests: specs.length + 2,
     whenRefused: undefined,

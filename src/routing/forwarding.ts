@@ -18,11 +18,11 @@
  * Invariant: a write is sent again, or answered with an error on which clients retry, only if it is certain that no node has
  * appended it. Reads may be repeated. But no unit is sent again if a later write of its lane may have run.
  *
- * A read may be the reason why its owner has ended. So a read that is not of constant cost is given up once two writers have
- * been lost under it. One loss is an ordinary failover.
+ * No unit goes to a third writer after two were lost under it (lost-owners.ts).
  */
 
 import type { Clock } from "../base/clock.ts";
+import type { Logger } from "../base/logger.ts";
 import { ObjectPool } from "../base/memory/object-pool.ts";
 import { CLUSTER_LOST, type CurrentTopology } from "../cluster/current-topology.ts";
 import type { TopologyNode, TopologySet } from "../cluster/topology.ts";
@@ -43,15 +43,8 @@ import {
   REFUSED,
   replyOutcome,
 } from "./forward-unit.ts";
-import {
-  CLOSED,
-  type ForwardPlan,
-  isSameOwner,
-  Lane,
-  LaneUnit,
-  LostOwners,
-  type UnitListener,
-} from "./lane.ts";
+import { CLOSED, type ForwardPlan, Lane, LaneUnit, type UnitListener } from "./lane.ts";
+import { isSameOwner, LOST_READ_REPLY, LOST_WRITE_REPLY, LostOwners } from "./lost-owners.ts";
 import type { RemoteWatch } from "./remote-watch.ts";
 import { isInDoubt, UNKNOWN_REPLY } from "./write-in-doubt.ts";
 
@@ -62,12 +55,10 @@ const ALL_WAITS_MS = FIRST_WAIT_MS * (2 ** ATTEMPTS_MAX - 1);
 
 const UNWATCH = encodeWords("UNWATCH");
 
-const TWO_LOSSES_REPLY = Buffer.from(
-  "-UNKNOWN two writers were lost while they had this read, so it is not repeated: look at their logs before you send it again\r\n",
-);
 /** The errors of a command that may have written. The second is for a reply that is too large (peer-forwarding.ts). */
 const AFTER_WRITING = /^-(UNKNOWN |ERR the command has run)/;
 const ERROR_HEAD_BYTES = 32;
+const NAME_END_MAX = 64;
 const MINUS = 0x2d;
 export const SLOT_NOT_SERVED = "CLUSTERDOWN Hash slot not served";
 
@@ -94,6 +85,13 @@ function mayHaveRun({ hasScript }: LaneUnit, outcome: ForwardOutcome): boolean {
 export const lostOwnersOf = (spec: CommandSpec): LostOwners | undefined => {
   return spec.mayWrite || spec.has(FLAG_FAST) ? undefined : new LostOwners();
 };
+
+/** Returns the name of a unit's command, for the log. */
+function commandOfUnit({ plan, bytes, start = 0 }: LaneUnit): string | undefined {
+  if (plan?.describe !== undefined) return plan.describe();
+  const head = bytes[0]!.toString("latin1", start, start + NAME_END_MAX);
+  return head.split("\r\n")[2]?.toLowerCase();
+}
 
 interface Frame {
   readonly node: TopologyNode;
@@ -134,6 +132,8 @@ class Unwatch implements ForwardUnit {
 export interface ForwardingParts {
   readonly account: { readonly isTight: boolean };
   readonly clock: Clock;
+  readonly logger: Logger;
+  writerTimeoutMs(): number;
   readonly topology: CurrentTopology;
   readonly forwarder: Forwarder;
   readonly users: Pick<Users, "named" | "lease">;
@@ -154,6 +154,7 @@ export class Forwarding implements UnitListener {
   /** The number of clients that have lanes. */
   #waitingCount = 0;
   #turn = 1;
+  #turnMs = 0;
   readonly #freeLanes = new ObjectPool<Lane>();
   readonly #freeUnits = new ObjectPool<LaneUnit>();
   /** The number of units in the frames that were deferred before. They are not counted again. */
@@ -218,7 +219,8 @@ export class Forwarding implements UnitListener {
     const lostOwners = lostOwnersOf(spec);
     // Messages and invalidations find their place among the replies by the number of holes.
     const countsHoles = client.tracker !== undefined || client.subscriber !== undefined;
-    const mayJoin = lostOwners === undefined && !spec.isScript && !countsHoles;
+    const mayJoin =
+      lostOwners === undefined && !spec.isScript && !countsHoles && !client.work.hasLostWriter;
     if (mayJoin && this.#join(lane, spec, set)) return;
     const unit = this.#freeUnits.take() ?? new LaneUnit(this);
     unit.beginCommand(lane, spec, lostOwners);
@@ -318,6 +320,10 @@ export class Forwarding implements UnitListener {
     const bytes = lengthOfRequests(unit);
     lane.bytes += bytes;
     lane.hasScript ||= unit.hasScript;
+    if (lane.client.work.hasLostWriter) {
+      unit.lostOwners ??= new LostOwners();
+      unit.lostOwners.addOwnNode();
+    }
     clientOf(lane).routing!.forwardedBytes += bytes;
     this.#put(unit, set);
   }
@@ -335,6 +341,7 @@ export class Forwarding implements UnitListener {
     unit.address = node !== undefined && knowsClients(node) ? unit.lane.client.address : undefined;
     if (node !== undefined) this.#address(node, unit);
     else this.#refuseSoon(unit);
+    unit.sentMs = this.#turnMs;
   }
 
   /** Settles the unit at the end of the turn, since more units of the lane may follow in this turn. */
@@ -357,6 +364,7 @@ export class Forwarding implements UnitListener {
   #planSend(): void {
     if (this.#isSendPlanned) return;
     this.#isSendPlanned = true;
+    this.#turnMs = this.#parts.clock.monotonicMs();
     this.#parts.clock.immediate(this.#sendFrames);
   }
 
@@ -404,8 +412,8 @@ export class Forwarding implements UnitListener {
     } else if (outcome.kind === "unknown" && unit.isWrite) {
       lane.isInDoubt = true;
       this.#finish(unit, UNKNOWN_REPLY);
-    } else if (outcome.kind === "unknown" && unit.lostOwners?.add(unit.set!) === true) {
-      this.#finish(unit, TWO_LOSSES_REPLY);
+    } else if (this.#isSecondLoss(unit, outcome)) {
+      this.#giveUpLost(unit);
     } else if (plan?.whenRefused !== undefined) {
       plan.finish(plan.whenRefused());
     } else {
@@ -414,6 +422,25 @@ export class Forwarding implements UnitListener {
       lane.addReturned(unit);
     }
     if (isLast) this.#onLaneSettled(lane);
+  }
+
+  #isSecondLoss(unit: LaneUnit, { kind }: ForwardOutcome): boolean {
+    const { clock, writerTimeoutMs } = this.#parts;
+    const { set, sentMs, plan } = unit;
+    if (kind === "unknown") return unit.lostOwners?.add(set!) === true;
+    if (kind !== "refused" || set?.writer === undefined || plan?.onlyWaits === true) return false;
+    if (clock.monotonicMs() - sentMs < writerTimeoutMs()) return false;
+    unit.lostOwners ??= new LostOwners();
+    return unit.lostOwners.addRefusal(set);
+  }
+
+  #giveUpLost(unit: LaneUnit): void {
+    const { client, clientName } = unit.lane;
+    this.#parts.logger.warn(
+      { command: commandOfUnit(unit), address: client.address, clientName },
+      "two primaries were lost while they had one command, so it is not sent to a third: look at their logs",
+    );
+    this.#finish(unit, unit.isWrite ? LOST_WRITE_REPLY : LOST_READ_REPLY);
   }
 
   #finish({ plan, lane, hole }: LaneUnit, reply: Buffer): void {

@@ -13,6 +13,7 @@ import type { CommandSpec } from "../execution/table/command-table.ts";
 import type { Piece } from "../resp/reply-writer.ts";
 import { encodedBytesMax, moveRequest, writeRequest } from "../resp/request-encoder.ts";
 import type { ForwardOutcome, ForwardUnit, UnitUser } from "./forward-unit.ts";
+import type { LostOwners } from "./lost-owners.ts";
 import type { RemoteWatch } from "./remote-watch.ts";
 
 /** Lane.turn of a lane that no unit may join. */
@@ -20,11 +21,6 @@ export const CLOSED = -1;
 /** Longer requests gain little by a run. */
 const RUN_BYTES_MAX = 8 * 1024;
 const NO_BYTES: readonly Buffer[] = [];
-
-/** Returns true if both show the same set with the same writer in the same epoch. */
-export const isSameOwner = (a: TopologySet | undefined, b: TopologySet | undefined): boolean => {
-  return a?.id === b?.id && a?.epoch === b?.epoch && a?.writer?.id === b?.writer?.id;
-};
 
 /** A unit that has not been addressed to a node. */
 export interface ForwardPlan {
@@ -40,6 +36,10 @@ export interface ForwardPlan {
   readonly isChecked?: boolean;
   /** Undefined for a write, and for a read of constant cost. */
   readonly lostOwners?: LostOwners | undefined;
+  /** True if the owner keeps the unit for long without any work, as it does WAIT. */
+  readonly onlyWaits?: boolean;
+  /** Names its commands, for the log. */
+  describe?(): string;
   readonly bytes: readonly Buffer[];
   readonly requests: number;
   /**
@@ -50,17 +50,6 @@ export interface ForwardPlan {
   /** Makes the reply to a refused unit; undefined if the unit is to be sent again. */
   readonly whenRefused: (() => Buffer) | undefined;
   finish(reply: Buffer): void;
-}
-
-/** The owners that were lost while they had one read. */
-export class LostOwners {
-  #first: TopologySet | undefined = undefined;
-
-  /** Notes that `set` has not answered. Returns true if another owner has not answered before. */
-  add(set: TopologySet): boolean {
-    this.#first ??= set;
-    return !isSameOwner(this.#first, set);
-  }
 }
 
 /** The part of a client's routing state (client-routing.ts) that its lanes use. */
@@ -174,8 +163,9 @@ export class LaneUnit implements ForwardUnit {
   bytes = NO_BYTES;
   start: number | undefined = undefined;
   end: number | undefined = undefined;
-  /** The set that the unit was last sent to. */
+  /** The set that the unit was last sent to, and when. */
   set: TopologySet | undefined = undefined;
+  sentMs = 0;
   address: string | undefined = undefined;
   isSettled = true;
   /** The number of commands that have joined the first one, where each begins, and a bit for each command that writes. */
@@ -260,6 +250,7 @@ export class LaneUnit implements ForwardUnit {
       unit.start = bounds[at];
       unit.end = bounds[at + 1];
       unit.set = this.set;
+      unit.sentMs = this.sentMs;
       unit.isSettled = false;
       return unit;
     });

@@ -27,7 +27,7 @@ import { CopyWait } from "./copy-wait.ts";
 import { commandPlan, nilOf } from "./forward-plans.ts";
 import { askNode, type Forwarder, type ForwardOutcome, type RoutedNode } from "./forward-unit.ts";
 import { type Forwarding, noWriter } from "./forwarding.ts";
-import { isSameOwner, LostOwners } from "./lane.ts";
+import { isSameOwner, LostOwners } from "./lost-owners.ts";
 import { decodeReady, decodeWaits, FIRST_TICKET, type WaitsReply } from "./wait-messages.ts";
 
 /** Pause after a refused attempt, unless the slot gets a new owner first. */

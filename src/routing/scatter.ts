@@ -8,6 +8,7 @@
  * Only the slot hash crc32 has such keys. This is not atomic across slots. Once a part may have written, the reply is never an error on which clients retry.
  */
 
+import { countWork } from "../base/progress.ts";
 import { clientSlotOf } from "../base/slots/client-slot.ts";
 import { slotOf } from "../base/slots/slot.ts";
 import { integerArgument, isWord } from "../execution/arguments.ts";
@@ -73,6 +74,7 @@ export function scatter({ request }: RoutedClient, spec: CommandSpec): Scatter |
   if (!keys.every((at) => clientSlotOf(keyAt(request, at)) === clientSlot)) return undefined;
   const bySlot = new Map<number, Part>();
   for (const [index, at] of keys.entries()) {
+    countWork(1);
     const slot = slotOf(request.bytes, request.starts[at]!, request.ends[at]!, "crc32");
     const part = bySlot.get(slot) ?? { slot, keys: [], args: [] };
     bySlot.set(slot, part);

@@ -14,7 +14,7 @@ import type { CurrentTopology } from "../cluster/current-topology.ts";
 import type { TopologySet } from "../cluster/topology.ts";
 import { PLAIN_SLOT } from "../execution/router.ts";
 import { askNode, type Forwarder } from "./forward-unit.ts";
-import { isSameOwner } from "./lane.ts";
+import { isSameOwner } from "./lost-owners.ts";
 
 const TICK_MS = 50;
 /** The reply to ROLE from a writer that serves, up to its offset: the index of its newest frame. */

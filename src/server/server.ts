@@ -207,6 +207,7 @@ export class Server {
     parts: { blockedClients: BlockedClients; scripts: ScriptRunner; users: Users },
   ): ClusterRouter {
     return new ClusterRouter({
+      logger: this.#options.logger,
       node,
       account: this.#options.account,
       config: this.#options.config,
@@ -374,8 +375,11 @@ export class Server {
     const isUnfed = this.#context.following?.pause();
     this.#context.broker.withdraw();
     this.#context.tracking.flushStore();
-    const isQuiet = this.#context.store.suspend();
+    const { store, scripts } = this.#context;
+    const isQuiet = store.suspend();
     for (const session of [...this.#sessions]) {
+      const isAtWork = session.work.pending !== undefined || scripts.longOf(session) !== undefined;
+      session.work.hasLostWriter ||= isAtWork && store.replica === undefined;
       session.giveUpUncommitted();
       session.unblockForRole();
     }

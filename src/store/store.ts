@@ -16,7 +16,7 @@ import { latin1Of } from "../base/bytes/bytes.ts";
 import { StoreFault } from "../base/errors.ts";
 import type { MemoryAccount } from "../base/memory/memory-account.ts";
 import { RecordType } from "../base/record/record.ts";
-import { EXPIRY_UNDECLARED } from "../base/reply-errors.ts";
+import { EXPIRY_UNDECLARED, type Refusal } from "../base/reply-errors.ts";
 import { type Scheduler, WorkGroup } from "../base/scheduler.ts";
 import type { SlotHash } from "../base/slots/slot.ts";
 import { isLiveType, RecordView } from "../lsm/keys/order-key.ts";
@@ -151,9 +151,9 @@ export class Store {
     this.boundary = parts.options.boundary ?? new Boundary();
     this.hold = parts.pipeline.hold;
     this.#records = new Records(parts);
+    this.#records.salt = () => this.work.overflowSequence || this.#records.nextSequence;
     this.#values = new Values(this.#records, {
       runUnit: (action) => this.runUnit(action),
-      nextTurn: () => this.nextTurn(),
       logRoom: (bytes) => this.housekeeping.logRoom(bytes),
       hookWrites: () => this.hooks.install(),
       runAside: (space, key, action) => this.housekeeping.runAside(space, key, action),
@@ -404,6 +404,11 @@ export class Store {
    */
   prepare<T>(start: () => Promise<T>, kind = "", before?: () => void): T {
     return this.waits.prepare(start, kind, before);
+  }
+
+  /** Makes the next lookup of the running step throw `refusal`. May be called at any moment. */
+  refuseStep(refusal: Refusal): void {
+    this.#records.refusal = refusal;
   }
 
   /** Makes the replies of the batch wait for all records written so far, which prepare() may have read. */

@@ -12,6 +12,7 @@ import type { StoreParts } from "./store-parts.ts";
 import type { Boundary } from "./units/boundary.ts";
 import {
   COLD_READ,
+  FRAME_SHARED,
   Postponed,
   PREPARING,
   SEGMENT_FULL,
@@ -85,6 +86,10 @@ export class UnitWaits {
     if (interrupt === SEGMENT_FULL) {
       this.#parts.pipeline.endTurn();
       return this.#parts.segments.next(isFreeing);
+    }
+    if (interrupt === FRAME_SHARED) {
+      this.#parts.pipeline.endTurn();
+      return undefined;
     }
     if (interrupt instanceof Postponed) return interrupt.until;
     if (interrupt === COLD_READ) return this.resolveCold(() => []);

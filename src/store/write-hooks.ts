@@ -10,6 +10,7 @@ import type { ReplicaLog } from "./log/replica-log.ts";
 import type { Records } from "./records/records.ts";
 import { hasLabels } from "./types/series/series-root.ts";
 import type { IndexHook } from "./units/index-hook.ts";
+import type { UnitWork } from "./units/interrupt.ts";
 import type { KeyGuards } from "./units/key-guards.ts";
 
 /** Gets the key bytes[start, end) of a write. */
@@ -32,6 +33,7 @@ export interface StoreObserver {
 }
 
 interface HookedStore {
+  readonly work: UnitWork;
   readonly database: number;
   readonly selectedKey: string;
   readonly housekeeping: { readonly isAside: boolean };
@@ -85,7 +87,7 @@ export class WriteHooks {
   /** Called when something begins to need the written keys. */
   install(): void {
     this.#records.onWrite = (bytes, start, end) => {
-      this.#guards.noteWrite(bytes, start, end, this.#records.space);
+      this.#guards.noteWrite(bytes, start, end, this.#records.space, this.#store.work);
       if (this.#records.space !== SYSTEM_DATABASE && !this.#store.housekeeping.isAside) {
         this.#watcher?.(bytes, start, end, this.#store.database);
         this.#observer?.onWrite(latin1Of(bytes, start, end));

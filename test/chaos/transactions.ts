@@ -30,8 +30,8 @@ const AUDIT_MS_MAX = 60_000;
 const PAUSE_MS = 150;
 const FAULTS_SHOWN = 10;
 const SELECT_QUEUES = ["SELECT", `${DATABASES.at(-1)}`];
-/** A read that has lost two writers is still answered UNKNOWN. */
-const NEVER_TOLD = /^-(?:MOVED|CROSSSLOT|CLUSTERDOWN|READONLY|ERR|UNKNOWN(?! two writers)) /;
+/** A request that has lost two writers is answered with an error. */
+const NEVER_TOLD = /^-(?:MOVED|CROSSSLOT|CLUSTERDOWN|READONLY|(?:ERR|UNKNOWN)(?! two writers)) /;
 
 export class Transactions {
   readonly #nodes: readonly LabNode[];

@@ -1,5 +1,5 @@
 /** Forwarded units that are sent again, and those that may not run any more. */
-import { afterAll, beforeAll, beforeEach, describe, expect, test } from "bun:test";
+import { afterAll, beforeAll, beforeEach, describe, expect, spyOn, test } from "bun:test";
 import { COMMANDS } from "../../src/execution/table/command-table.ts";
 import { until } from "../support/dkv-cluster.ts";
 import { askText, askValue, encodeRequest, nextValue } from "../support/raw-connection.ts";
@@ -12,6 +12,8 @@ const ENDLESS = "redis.call('incr',KEYS[1]) while true do end";
 /** Links on which the next `losses` frames end the writer of the second set: its other node takes over. */
 class FatalLinks extends MemoryLinks {
   losses = 0;
+  /** If set, a lost writer refuses its units after this time. */
+  refusesAfterMs: number | undefined = undefined;
   cluster!: StaticCluster;
 
   override forwarderOf(from: string): ReturnType<MemoryLinks["forwarderOf"]> {
@@ -22,7 +24,9 @@ class FatalLinks extends MemoryLinks {
       setImmediate(() => {
         const { cluster } = this;
         cluster.elect(1, 1 - cluster.nodesOf(1).indexOf(cluster.writer(1)));
-        for (const unit of units) unit.settle({ kind: "unknown" });
+        cluster.clock.shiftMs += this.refusesAfterMs ?? 0;
+        const kind = this.refusesAfterMs === undefined ? "unknown" : "refused";
+        for (const unit of units) unit.settle({ kind });
       });
     };
     return { ...forwarder, forward };
@@ -39,6 +43,7 @@ describe("over links in memory,", () => {
   });
   beforeEach(() => {
     links.losses = 0;
+    links.refusesAfterMs = undefined;
     fixture.renew();
   });
   afterAll(() => fixture.cluster.stop());
@@ -71,6 +76,53 @@ describe("over links in memory,", () => {
   test("a read of constant cost is repeated at writer after writer", async () => {
     expect(await underLosses(4, "GET KEY")).toEqual(["$-1\r\n", 0]);
     expect(await underLosses(4, "MULTI", "HLEN KEY", "EXEC")).toEqual(["*1\r\n:0\r\n", 0]);
+  });
+
+  const NOT_WRITTEN = /^-ERR two writers .* nothing was written/;
+
+  test.each([
+    ["incr", ["INCR KEY"], NOT_WRITTEN],
+    ["set", ["INCR KEY", "SET KEY 1"], NOT_WRITTEN],
+    ["eval", ["EVAL return(1) 1 KEY"], NOT_WRITTEN],
+    ["exec of pfcount, incr", ["MULTI", "PFCOUNT KEY", "INCR KEY", "EXEC"], NOT_WRITTEN],
+    ["blpop", ["BLPOP KEY 1"], NOT_WRITTEN],
+    ["pfcount", ["PFCOUNT KEY"], /^-UNKNOWN two writers /],
+  ])(
+    "%s is given up and logged once two writers have taken it back",
+    async (command, requests, reply) => {
+      using warnings = spyOn(fixture.cluster.writer(0).server.context.logger, "warn");
+      links.refusesAfterMs = 800;
+      expect(await underLosses(4, ...requests)).toEqual([expect.stringMatching(reply), 2]);
+      expect(warnings.mock.lastCall![0]).toMatchObject({
+        command,
+        address: expect.stringMatching(/^127/),
+      });
+      expect(await underLosses(1, "INCR KEY")).toEqual([":1\r\n", 0]);
+    },
+  );
+
+  test("a write follows handover after handover", async () => {
+    using _time = spyOn(fixture.cluster.clock, "monotonicMs").mockReturnValue(
+      fixture.cluster.clock.monotonicMs(),
+    );
+    links.refusesAfterMs = 0;
+    expect(await underLosses(4, "INCR KEY")).toEqual([":1\r\n", 0]);
+  });
+
+  test("the client's own node counts as the first lost writer", async () => {
+    const { cluster, there } = fixture;
+    const { server, store } = cluster.writer(1);
+    const index = cluster.nodesOf(1).indexOf(cluster.writer(1));
+    const client = await fixture.named(1, index);
+    fixture.redirect("forward");
+    const reply = askText(client, "EVAL", ENDLESS, "1", there);
+    await until("the script runs", async () => store.hold.isTaken);
+    links.losses = 4;
+    links.refusesAfterMs = 800;
+    await server.suspend();
+    cluster.elect(1, 1 - index);
+    server.resume(store);
+    expect([await reply, links.losses]).toEqual([expect.stringMatching(NOT_WRITTEN), 3]);
   });
 
   test("a costly read is repeated while only the link to one writer fails", async () => {

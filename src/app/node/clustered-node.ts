@@ -41,6 +41,7 @@ import { openArchiver } from "./open-archiver.ts";
 import { inspectOwnData } from "./own-data.ts";
 import { originOf } from "./server-backup.ts";
 import { SetBackup } from "./set-backup.ts";
+import { giveSignsOfLife } from "./signs-of-life.ts";
 import { NodeUsers } from "./stored-users.ts";
 
 const NO_SECRET =
@@ -77,6 +78,7 @@ export class ClusteredNode implements RunningNode {
   readonly #log: Logger;
   #node!: ClusterNode;
   #server!: Server;
+  #endSigns: (() => void) | undefined = undefined;
   #keeper!: MemoryKeeper;
   #transport!: WatchedTransport;
   #peers!: TransportPeers;
@@ -132,6 +134,7 @@ export class ClusteredNode implements RunningNode {
   async stop(): Promise<void> {
     this.#sentinel?.stop();
     this.#keeper.stop();
+    this.#endSigns?.();
     this.#servedSets.stop();
     this.#fullDisk.stop();
     this.#node.candidacy.withdraw();
@@ -236,10 +239,19 @@ export class ClusteredNode implements RunningNode {
     for (const name of ["replica-priority", "cluster-replica-no-failover"] as const)
       config.onChange(name, () => this.#node.candidacy.configure(preferenceOf(config)));
     this.#keeper = new MemoryKeeper(this.#parts, this.#node.store);
-    this.#keeper.onBusy = (willPause) => {
+    const showLife = (willPause = false): void => {
       if (this.#node.member?.role === "writer") this.#peers.repeatHeartbeats(willPause);
       this.#transport.keepAlive();
     };
+    this.#keeper.onBusy = showLife;
+    this.#endSigns = giveSignsOfLife(clock, {
+      showLife,
+      work: () => this.#node.store.work,
+      refuseStep: (refusal) => {
+        const peerCount = this.#node.member?.status().peers.length ?? 0;
+        if (peerCount > 0) this.#node.store.refuseStep(refusal);
+      },
+    });
     this.#fullDisk = new FullDiskHandover({
       node: this.#node,
       forwarder: this.#forwarding,

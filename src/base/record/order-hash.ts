@@ -6,6 +6,7 @@
  * cheaper (7 against 14 ns for 16 bytes) but have collisions that hold for every seed.
  */
 import { wordAt } from "../bytes/bytes.ts";
+import { countOffset } from "../progress.ts";
 
 export interface HashSeed {
   readonly low: number;
@@ -29,6 +30,7 @@ export const orderHash = (
   const wordsEnd = start + ((end - start) & ~3);
   for (; i <= wordsEnd; i += 4) {
     if (i < wordsEnd) {
+      countOffset(i);
       word = wordAt(bytes, i);
     } else {
       // The last word holds the remaining 0 to 3 bytes and the length.

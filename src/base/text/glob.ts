@@ -9,6 +9,7 @@
  * Clients choose the patterns, so a match has bounded costs: it does not recurse, it retries only the last `*`, and
  * it gives up with "no match" after STEPS_MAX steps.
  */
+import { countOffset } from "../progress.ts";
 
 const STAR = 0x2a;
 const QUESTION = 0x3f;
@@ -66,6 +67,7 @@ export class Glob {
     let afterStar = -1;
     let starPosition = 0;
     while (position < end) {
+      countOffset(this.steps);
       if (at < pattern.length && pattern[at] === STAR) {
         at++;
         this.steps++;

@@ -3,7 +3,7 @@
 import { BloomShape, FILTER_LIMITS } from "../../base/record/bloom-shape.ts";
 import { Refusal } from "../../base/reply-errors.ts";
 import { isWord } from "../../execution/arguments.ts";
-import { endStep, inSteps } from "../../execution/command-steps.ts";
+import { endStep } from "../../execution/command-steps.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import type { Request } from "../../resp/request.ts";
 import type { Steps } from "../../store/jobs/job.ts";
@@ -234,10 +234,10 @@ export const BLOOM_HANDLERS: Handlers = {
   "bf.card": card,
   "bf.exists": testItem,
   "bf.info": info,
-  "bf.insert": inSteps(insert),
-  "bf.loadchunk": inSteps(loadChunk),
-  "bf.madd": inSteps(addSeveral),
-  "bf.mexists": inSteps(testItems),
+  "bf.insert": insert,
+  "bf.loadchunk": loadChunk,
+  "bf.madd": addSeveral,
+  "bf.mexists": testItems,
   "bf.reserve": reserve,
   "bf.scandump": scanDump,
 };

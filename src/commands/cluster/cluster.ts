@@ -19,11 +19,13 @@ import {
 } from "../../execution/arguments.ts";
 import { audienceOf, type ClusterContext } from "../../execution/cluster-context.ts";
 import { echoed } from "../../execution/dispatch/error-text.ts";
-import type { CommandContext, Handler, Handlers } from "../../execution/handler.ts";
+import type { CommandContext, Handler, HandlerResult, Handlers } from "../../execution/handler.ts";
 import { COMMANDS, commandNamed } from "../../execution/table/command-table.ts";
+import { inUnit, type Steps } from "../../store/jobs/job.ts";
 import { POSITIONS } from "../../store/keyspace/scan.ts";
 import type { Store } from "../../store/store.ts";
 import { replyHelp } from "../shared/help.ts";
+import { walkSteps } from "../shared/long-replies.ts";
 import {
   clusterInfoText,
   layoutReport,
@@ -47,15 +49,15 @@ const OTHER_HASH =
 const NO_HAND =
   "the topology is not changed by hand: nodes that start with cluster-enabled yes join by themselves, and slots are divided among the replica sets";
 
-type ClusterHandler = (context: CommandContext, cluster: ClusterContext) => void;
+type ClusterHandler = (context: CommandContext, cluster: ClusterContext) => HandlerResult;
 
 function inCluster(name: string, handler: ClusterHandler): Handler {
   const { showsSharding } = commandNamed(name)!;
-  return (context) => {
+  return (context): HandlerResult => {
     const { cluster } = context.server;
     if (cluster === undefined || (showsSharding && cluster.topology.isPlain))
       context.reply.error("ERR This instance has cluster support disabled");
-    else handler(context, cluster);
+    else return handler(context, cluster);
   };
 }
 
@@ -81,7 +83,7 @@ function slotArgument(
   return undefined;
 }
 
-function countKeysInSlot(context: CommandContext): void {
+function* countKeysInSlot(context: CommandContext): Steps {
   const { store, client, reply } = context;
   const keySlot = slotArgument(context, "ERR Invalid slot");
   if (keySlot === undefined) return;
@@ -94,16 +96,11 @@ function countKeysInSlot(context: CommandContext): void {
     return;
   }
   // The store counts the keys of a slot only, which has 16 key slots.
-  const count =
-    client.transaction === undefined
-      ? store.prepare(() => countKeysOf(store, keySlot), `count of slot ${keySlot}`)
-      : keysNow(store, keySlot).reduce((sum) => sum + 1, 0);
-  store.tagNewest();
-  reply.integer(count);
+  reply.integer(yield* walkSteps(context, () => countKeysOf(store, keySlot)));
 }
 
-function getKeysInSlot(context: CommandContext): void {
-  const { store, client, request, reply } = context;
+function* getKeysInSlot(context: CommandContext): Steps {
+  const { store, request, reply } = context;
   const count = integerArgument(request, 3);
   if (Number.isNaN(integerArgument(request, 2)) || Number.isNaN(count)) {
     reply.error(NOT_AN_INTEGER);
@@ -116,11 +113,7 @@ function getKeysInSlot(context: CommandContext): void {
     reply.error(invalid);
     return;
   }
-  const keys =
-    client.transaction === undefined
-      ? store.prepare(() => keysOfSlot(store, slot, count), `slot ${slot}`)
-      : keysNow(store, slot).take(count).toArray();
-  store.tagNewest();
+  const keys = yield* walkSteps(context, () => keysOfSlot(store, slot, count));
   reply.array(keys.length);
   for (const key of keys) reply.bulkBytes(key);
 }
@@ -144,44 +137,26 @@ function pageOf(store: Store, keySlot: number, pageKeys: number, cursor?: number
   };
 }
 
-/** Yields the keys of a key slot within the open unit: a transaction or a script has to see its own writes. */
-function* keysNow(store: Store, keySlot: number): Generator<Buffer> {
-  let page: SlotPage | undefined;
-  do {
-    page = pageOf(store, keySlot, PAGE_KEYS, page?.next);
-    yield* page.keys;
-  } while (page.next !== undefined);
-}
-
-/** Yields the keys of a key slot, one page in each turn of the event loop. */
-async function* pagesOf(store: Store, keySlot: number, pageKeys: number): AsyncGenerator<Buffer[]> {
-  let page: SlotPage = { keys: [], next: undefined };
-  for (;;) {
-    const cursor = page.next;
-    await store.runUnit(() => {
-      page = pageOf(store, keySlot, pageKeys, cursor);
-    });
-    yield page.keys;
-    if (page.next === undefined) return;
-    await store.nextTurn();
-  }
-}
-
 /** Returns up to `count` keys of a key slot. */
-async function keysOfSlot(store: Store, keySlot: number, count: number): Promise<Buffer[]> {
+function* keysOfSlot(store: Store, keySlot: number, count: number): Steps<Buffer[]> {
   const keys: Buffer[] = [];
   if (count === 0) return keys;
-  const keysPerWanted = keySlotCount(store.slotHash) / SLOT_COUNT;
-  for await (const page of pagesOf(store, keySlot, Math.min(PAGE_KEYS, count * keysPerWanted))) {
-    keys.push(...page);
-    if (keys.length >= count) break;
-  }
+  const pageKeys = Math.min(PAGE_KEYS, (count * keySlotCount(store.slotHash)) / SLOT_COUNT);
+  let page: SlotPage | undefined;
+  do {
+    page = yield* inUnit(() => pageOf(store, keySlot, pageKeys, page?.next));
+    keys.push(...page.keys);
+  } while (page.next !== undefined && keys.length < count);
   return keys.slice(0, count);
 }
 
-async function countKeysOf(store: Store, keySlot: number): Promise<number> {
+function* countKeysOf(store: Store, keySlot: number): Steps<number> {
   let count = 0;
-  for await (const page of pagesOf(store, keySlot, PAGE_KEYS)) count += page.length;
+  let page: SlotPage | undefined;
+  do {
+    page = yield* inUnit(() => pageOf(store, keySlot, PAGE_KEYS, page?.next));
+    count += page.keys.length;
+  } while (page.next !== undefined);
   return count;
 }
 
@@ -317,9 +292,9 @@ function recover({ store, request, reply }: CommandContext, { recovery }: Cluste
 }
 
 function whenSharded(handler: ClusterHandler): ClusterHandler {
-  return (context, cluster) => {
+  return (context, cluster): HandlerResult => {
     if (cluster.topology.isPlain) context.reply.error(NO_MOVES);
-    else handler(context, cluster);
+    else return handler(context, cluster);
   };
 }
 
@@ -376,7 +351,7 @@ function showsMap(handler: ClusterHandler): ClusterHandler {
       return;
     }
     cluster.mapReaders.note(context.client);
-    handler(context, cluster);
+    return handler(context, cluster);
   };
 }
 

@@ -16,6 +16,7 @@ import {
   scoreOf,
   scoresAround,
 } from "../../base/geohash.ts";
+import { countWork } from "../../base/progress.ts";
 import { formatShortest } from "../../base/text/double.ts";
 import { integerArgument, isWord, SYNTAX_ERROR } from "../../execution/arguments.ts";
 import type { CommandContext, Handler, Handlers } from "../../execution/handler.ts";
@@ -359,7 +360,11 @@ const keepWanted = (found: Found[], search: Search): void => {
   // COUNT without ANY asks for the nearest members, so all have to be sorted.
   const isSorted = search.order !== "none" || (search.count > 0 && !search.isAny);
   const sign = search.order === "descending" ? -1 : 1;
-  if (isSorted) found.sort((a, b) => sign * (a.distance - b.distance));
+  const compare = (a: Found, b: Found): number => {
+    countWork(1);
+    return sign * (a.distance - b.distance);
+  };
+  if (isSorted) found.sort(compare);
   if (search.count > 0 && found.length > search.count) found.length = search.count;
 };
 

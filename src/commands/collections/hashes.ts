@@ -5,7 +5,7 @@
  */
 import { exactInteger, INT64_MAX, INT64_MIN } from "../../base/text/integer.ts";
 import { bigintArgument, integerArgument, NOT_AN_INTEGER } from "../../execution/arguments.ts";
-import type { CommandContext, Handlers } from "../../execution/handler.ts";
+import type { CommandContext, HandlerResult, Handlers } from "../../execution/handler.ts";
 import type { ReplyWriter } from "../../resp/reply-writer.ts";
 import type { Hash } from "../../store/types/collections/hash.ts";
 import {
@@ -74,9 +74,9 @@ const replyAll = (
   context: CommandContext,
   hash: Hash,
   write: (reply: ReplyWriter, hash: Hash) => void,
-): void => {
+): HandlerResult => {
   const open = () => context.store.collections.hash();
-  replyRange(context, hash, {
+  return replyRange(context, hash, {
     from: 0,
     to: hash.count,
     open,
@@ -175,28 +175,28 @@ const hexists = (context: CommandContext): void => {
   if (hash !== undefined) context.reply.integer(hasField(context, hash, 2) ? 1 : 0);
 };
 
-const hgetall = (context: CommandContext): void => {
+const hgetall = (context: CommandContext): HandlerResult => {
   const hash = hashForRead(context);
   if (hash === undefined) return;
   const { reply } = context;
   const { count } = hash;
   reply.map(count);
   if (hash.isShort(count)) replyElements(reply, hash, 0, count);
-  else replyAll(context, hash, writePair);
+  else return replyAll(context, hash, writePair);
 };
 
-const hkeys = (context: CommandContext): void => {
+const hkeys = (context: CommandContext): HandlerResult => {
   const hash = hashForRead(context);
   if (hash === undefined) return;
   context.reply.array(hash.count);
-  replyAll(context, hash, writeField);
+  return replyAll(context, hash, writeField);
 };
 
-const hvals = (context: CommandContext): void => {
+const hvals = (context: CommandContext): HandlerResult => {
   const hash = hashForRead(context);
   if (hash === undefined) return;
   context.reply.array(hash.count);
-  replyAll(context, hash, writeValue);
+  return replyAll(context, hash, writeValue);
 };
 
 const numberText = Buffer.alloc(LONG_DOUBLE_TEXT_BYTES_MAX);

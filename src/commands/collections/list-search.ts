@@ -14,7 +14,7 @@ import {
   type SourceElements,
   sourceAt,
 } from "../shared/job-sources.ts";
-import { keyAt, runJob } from "../shared/long-replies.ts";
+import { jobSteps, keyAt } from "../shared/long-replies.ts";
 
 /** A search looks at so many bytes before it becomes a job. An element counts as ELEMENT_BYTES more than it has. */
 const AT_ONCE_BYTES = 4 << 20;
@@ -97,13 +97,17 @@ function reopen({ store }: CommandContext, list: List, { key }: JobSource): void
 }
 
 /** Returns the positions of the matches in `list`, the key at argument 1, in the order of the search. */
-export function findInList(context: CommandContext, list: List, query: ListQuery): number[] {
+export function* findInList(
+  context: CommandContext,
+  list: List,
+  query: ListQuery,
+): Steps<number[]> {
   const found = findAtOnce(context, list, query);
   if (found !== undefined) return found;
   const source = sourceAt(context, 1, [PageContent.LIST]);
   const wanted = keyAt(context, query.argument);
   const steps = (job: Job) => new Search(wanted, query).inSteps(job, source);
-  const positions = runJob(context, { sources: [source.key], size: source.size, steps });
+  const positions = yield* jobSteps(context, { sources: [source.key], size: source.size, steps });
   reopen(context, list, source);
   return positions;
 }
@@ -116,7 +120,11 @@ function removeAt(list: List, positions: readonly number[], { rank }: ListQuery)
 }
 
 /** Removes the matches from `list`, the key at argument 1. Returns their number. */
-export function removeFromList(context: CommandContext, list: List, query: ListQuery): number {
+export function* removeFromList(
+  context: CommandContext,
+  list: List,
+  query: ListQuery,
+): Steps<number> {
   const found = findAtOnce(context, list, query);
   if (found !== undefined && found.length < LONG_ELEMENTS) return removeAt(list, found, query);
   const source = sourceAt(context, 1, [PageContent.LIST]);
@@ -135,8 +143,8 @@ export function removeFromList(context: CommandContext, list: List, query: ListQ
     yield* readSource(job, source, new Relay(builder, add));
     return { positions, rest: yield* builder.finish() };
   }
-  const { positions, rest } = runJob(context, {
-    sources: [],
+  const { positions, rest } = yield* jobSteps(context, {
+    sources: [source.key],
     target: source.key,
     partsBefore: Infinity,
     size: source.size,

@@ -9,8 +9,9 @@ import {
   NOT_AN_INTEGER,
   SYNTAX_ERROR,
 } from "../../execution/arguments.ts";
-import type { CommandContext, Handler, Handlers } from "../../execution/handler.ts";
+import type { CommandContext, Handler, HandlerResult, Handlers } from "../../execution/handler.ts";
 import type { ReplyWriter } from "../../resp/reply-writer.ts";
+import type { Steps } from "../../store/jobs/job.ts";
 import type { List } from "../../store/types/collections/list.ts";
 import {
   collectionKeysFit,
@@ -138,7 +139,7 @@ const isRange = ({ request, reply }: CommandContext): boolean => {
   return false;
 };
 
-const lrange = (context: CommandContext): void => {
+const lrange = (context: CommandContext): HandlerResult => {
   if (!isRange(context)) return;
   const list = listForRead(context);
   if (list === undefined) return;
@@ -149,22 +150,21 @@ const lrange = (context: CommandContext): void => {
     return;
   }
   const open = () => context.store.collections.list();
-  replyRange(context, list, { from, to, open, write: writeElement });
+  return replyRange(context, list, { from, to, open, write: writeElement });
 };
 
-const ltrim = (context: CommandContext): void => {
+const ltrim = (context: CommandContext): HandlerResult => {
   if (!isRange(context)) return;
   const list = listOf(context);
   if (list === undefined) return;
-  if (list.exists) {
-    const { from, to } = rangeOf(context, list.count);
-    if (to - from < list.count && !keepOnly(context, list.count, [{ from, to }])) {
-      list.remove(to, list.count - to);
-      list.remove(0, from);
-      list.save();
-    }
-  }
+  const { from, to } = rangeOf(context, list.count);
   context.reply.ok();
+  if (to - from === list.count) return;
+  const steps = keepOnly(context, list.count, [{ from, to }]);
+  if (steps !== undefined) return steps;
+  list.remove(to, list.count - to);
+  list.remove(0, from);
+  list.save();
 };
 
 /** Returns argument 2 as a position in the list, −1 if it is outside. NaN: the error has been replied. */
@@ -203,7 +203,7 @@ const lset = (context: CommandContext): void => {
   reply.ok();
 };
 
-const linsert = (context: CommandContext): void => {
+function* linsert(context: CommandContext): Steps {
   const { request, reply } = context;
   const isAfter = isWord(request, 2, "after");
   if (!isAfter && !isWord(request, 2, "before")) {
@@ -212,7 +212,7 @@ const linsert = (context: CommandContext): void => {
   }
   const list = listOf(context);
   if (list === undefined) return;
-  const [position] = findInList(context, list, {
+  const [position] = yield* findInList(context, list, {
     argument: 3,
     rank: 1,
     countMax: 1,
@@ -225,9 +225,9 @@ const linsert = (context: CommandContext): void => {
   list.add(position + (isAfter ? 1 : 0), request.bytes, request.starts[4]!, request.ends[4]!);
   list.save();
   reply.integer(list.count);
-};
+}
 
-const lrem = (context: CommandContext): void => {
+function* lrem(context: CommandContext): Steps {
   const { request, reply } = context;
   const count = integerArgument(request, 2);
   if (Number.isNaN(count)) {
@@ -242,8 +242,8 @@ const lrem = (context: CommandContext): void => {
     countMax: Math.abs(count) || list.count,
     length: list.count,
   };
-  reply.integer(removeFromList(context, list, query));
-};
+  reply.integer(yield* removeFromList(context, list, query));
+}
 
 interface Search {
   rank: number;
@@ -280,7 +280,7 @@ const readOption = (
   return undefined;
 };
 
-const lpos = (context: CommandContext): void => {
+function* lpos(context: CommandContext): Steps {
   const { request, reply } = context;
   const search: Search = { rank: 1, count: undefined, lengthMax: 0 };
   for (let index = 3; index < request.count; index += 2) {
@@ -294,13 +294,18 @@ const lpos = (context: CommandContext): void => {
   const { rank, count, lengthMax } = search;
   const steps = lengthMax === 0 ? list.count : Math.min(lengthMax, list.count);
   const most = count === undefined ? 1 : count === 0 ? list.count : count;
-  const found = findInList(context, list, { argument: 2, rank, countMax: most, length: steps });
+  const found = yield* findInList(context, list, {
+    argument: 2,
+    rank,
+    countMax: most,
+    length: steps,
+  });
   if (count !== undefined) {
     reply.array(found.length);
     for (const position of found) reply.integer(position);
   } else if (found.length > 0) reply.integer(found[0]!);
   else reply.nullBulk();
-};
+}
 
 /** Returns the end of a list that argument `index` names, or undefined if it names none. */
 export const endArgument = ({ request }: CommandContext, index: number): End | undefined => {

@@ -1,10 +1,12 @@
 /** Polygons for GEOSEARCH BYPOLYGON. As in Valkey, their edges are straight in longitude and latitude. */
 import { degrees, distanceOf, type Place, radians, type Shape } from "../../base/geohash.ts";
+import { countWork } from "../../base/progress.ts";
 
 /** Returns the mean direction of the corners from the center of the earth. */
 function centerOf(corners: readonly Place[]): Place {
   let [x, y, z] = [0, 0, 0];
   for (const corner of corners) {
+    countWork(1);
     const [longitude, latitude] = [radians(corner.longitude), radians(corner.latitude)];
     x += Math.cos(latitude) * Math.cos(longitude);
     y += Math.cos(latitude) * Math.sin(longitude);
@@ -18,6 +20,7 @@ function centerOf(corners: readonly Place[]): Place {
 
 /** A place lies inside if an odd number of edges pass east of it. */
 function isInside(corners: readonly Place[], { longitude, latitude }: Place): boolean {
+  countWork(corners.length);
   let crossings = 0;
   let last = corners.at(-1)!;
   for (const next of corners) {

@@ -18,9 +18,12 @@ import {
   type SourceElements,
   showElement,
 } from "../shared/job-sources.ts";
-import { keyAt, runJob } from "../shared/long-replies.ts";
+import { jobSteps, keyAt } from "../shared/long-replies.ts";
 
 export type SetOperation = "union" | "inter" | "diff";
+
+/** Inputs that stay open during a step. Each takes some 40 KB. */
+const OPEN_INPUTS_MAX = 64;
 
 export interface Combination {
   readonly operation: SetOperation;
@@ -67,10 +70,17 @@ function* probe(job: Job, combination: Combination, sink: ElementSink, countMax 
   const kept = new KeptElement();
   let opened: SourceElements[] = [];
   let count = 0;
+  const scoreAt = (at: number, member: JobElement): number | undefined => {
+    if (at < opened.length) return scoreIn(opened[at]!, member);
+    const elements = openSource(job, inputs[at]!);
+    const score = scoreIn(elements, member);
+    job.parts.collections.giveBack(elements);
+    return score;
+  };
   const inAll = (member: JobElement): number | undefined => {
     let total = 0;
-    for (let at = 0; at < opened.length; at++) {
-      const score = at === lead ? member.score : scoreIn(opened[at]!, member);
+    for (let at = 0; at < inputs.length; at++) {
+      const score = at === lead ? member.score : scoreAt(at, member);
       if (score === undefined) return undefined;
       const next = weighted(combination, at, score);
       // As in Redis, NaN counts as 0 in the first input only. `aggregate` decides on the others.
@@ -79,16 +89,17 @@ function* probe(job: Job, combination: Combination, sink: ElementSink, countMax 
     return total;
   };
   const inFirstOnly = (member: JobElement): number | undefined => {
-    for (let at = 1; at < opened.length; at++)
-      if (scoreIn(opened[at]!, member) !== undefined) return undefined;
+    for (let at = 1; at < inputs.length; at++)
+      if (scoreAt(at, member) !== undefined) return undefined;
     return weighted(combination, 0, member.score);
   };
   const loop = {
     from: 0,
     to: inputs[lead]!.count,
+    isHeavy: inputs.length > OPEN_INPUTS_MAX,
     open: () => {
-      opened = inputs.map((input) => openSource(job, input));
-      return opened[lead]!;
+      opened = inputs.slice(0, OPEN_INPUTS_MAX).map((input) => openSource(job, input));
+      return opened[lead] ?? openSource(job, inputs[lead]!);
     },
     visit: (elements: SourceElements, index: number) => {
       const member = kept.keep(showElement(elements, index, shown));
@@ -139,18 +150,18 @@ export function runCombination<T>(
   combination: Combination,
   steps: (job: Job) => Steps<T>,
   target?: Buffer,
-): T {
+): Steps<T> {
   const { operation, inputs } = combination;
   const size = resultSizeMax(combination) * (operation === "union" ? 1 : inputs.length);
-  return runJob(context, { sources: inputs.map(({ key }) => key), target, size, steps });
+  return jobSteps(context, { sources: inputs.map(({ key }) => key), target, size, steps });
 }
 
 /** Replaces the key at argument 1 by the result, and replies the number of its members. */
-export function storeCombination(
+export function* storeCombination(
   context: CommandContext,
   combination: Combination,
   content: PageContent,
-): void {
+): Steps {
   function* steps(job: Job) {
     yield* job.reserve(resultSizeMax(combination) * ELEMENT_BYTES);
     const builder = new NamedBuilder(job, content, combination.aggregate);
@@ -158,18 +169,18 @@ export function storeCombination(
     else yield* probe(job, combination, builder);
     return yield* builder.finish();
   }
-  const built = runCombination(context, combination, steps, keyAt(context, 1));
+  const built = yield* runCombination(context, combination, steps, keyAt(context, 1));
   built.save(0);
   context.reply.integer(built.count);
 }
 
 /** Replies the number of members of an intersection, up to `limit` unless that is 0. */
-export function countIntersection(
+export function* countIntersection(
   context: CommandContext,
   combination: Combination,
   limit: number,
-) {
+): Steps {
   const sink = new Relay(NO_OUTLET, () => undefined);
   const steps = (job: Job) => probe(job, combination, sink, limit || Infinity);
-  context.reply.integer(runCombination(context, combination, steps));
+  context.reply.integer(yield* runCombination(context, combination, steps));
 }

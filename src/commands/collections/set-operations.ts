@@ -2,7 +2,7 @@
 import { integerArgument, isWord, SYNTAX_ERROR } from "../../execution/arguments.ts";
 import type { CommandContext, Handler, Handlers } from "../../execution/handler.ts";
 import { type JobElement, Relay } from "../../store/jobs/element.ts";
-import type { Job } from "../../store/jobs/job.ts";
+import type { Job, Steps } from "../../store/jobs/job.ts";
 import { PageContent } from "../../store/types/collections/page.ts";
 import { collectionKeysFit } from "../shared/collection-arguments.ts";
 import { sourceAt } from "../shared/job-sources.ts";
@@ -33,9 +33,8 @@ const combinationOf = (
   return { operation, inputs, weights: inputs.map(() => 0), aggregate: Math.min };
 };
 
-const combined =
-  (operation: SetOperation): Handler =>
-  (context) => {
+const combined = (operation: SetOperation): Handler =>
+  function* (context) {
     const { request, reply } = context;
     const { protocol } = reply;
     if (!collectionKeysFit(context, 1, request.count)) return;
@@ -49,20 +48,19 @@ const combined =
       yield* combine(job, combination, new Relay(long, write));
       return long;
     }
-    const members = runCombination(context, combination, steps);
+    const members = yield* runCombination(context, combination, steps);
     reply.set(members.count);
     members.appendTo(reply);
   };
 
-const stored =
-  (operation: SetOperation): Handler =>
-  (context) => {
+const stored = (operation: SetOperation): Handler =>
+  function* (context) {
     const { count } = context.request;
     if (!collectionKeysFit(context, 1, count)) return;
-    storeCombination(context, combinationOf(context, operation, 2, count), PageContent.SET);
+    yield* storeCombination(context, combinationOf(context, operation, 2, count), PageContent.SET);
   };
 
-const sintercard = (context: CommandContext): void => {
+function* sintercard(context: CommandContext): Steps {
   const { request, reply } = context;
   const count = integerArgument(request, 1);
   if (!(count > 0)) {
@@ -86,8 +84,8 @@ const sintercard = (context: CommandContext): void => {
     }
   }
   if (!collectionKeysFit(context, 2, 2 + count)) return;
-  countIntersection(context, combinationOf(context, "inter", 2, 2 + count), limit);
-};
+  yield* countIntersection(context, combinationOf(context, "inter", 2, 2 + count), limit);
+}
 
 export const SET_OPERATION_HANDLERS: Handlers = {
   sintercard,

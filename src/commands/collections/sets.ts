@@ -1,7 +1,7 @@
 /** Sets (https://redis.io/docs/latest/commands/?group=set). */
 
 import { SYNTAX_ERROR } from "../../execution/arguments.ts";
-import type { CommandContext, Handlers } from "../../execution/handler.ts";
+import type { CommandContext, HandlerResult, Handlers } from "../../execution/handler.ts";
 import type { MemberSet } from "../../store/types/collections/set.ts";
 import {
   collectionKeysFit,
@@ -75,13 +75,13 @@ const smismember = (context: CommandContext): void => {
     reply.integer(isMember(context, set, index) ? 1 : 0);
 };
 
-const replyMembers = (context: CommandContext, set: MemberSet): void => {
+const replyMembers = (context: CommandContext, set: MemberSet): HandlerResult => {
   context.reply.set(set.count);
   if (set.isShort(set.count)) {
     replyElements(context.reply, set, 0, set.count);
     return;
   }
-  replyRange(context, set, {
+  return replyRange(context, set, {
     from: 0,
     to: set.count,
     open: () => context.store.collections.set(),
@@ -92,9 +92,9 @@ const replyMembers = (context: CommandContext, set: MemberSet): void => {
   });
 };
 
-const smembers = (context: CommandContext): void => {
+const smembers = (context: CommandContext): HandlerResult => {
   const set = setForRead(context);
-  if (set !== undefined) replyMembers(context, set);
+  if (set !== undefined) return replyMembers(context, set);
 };
 
 const smove = (context: CommandContext): void => {

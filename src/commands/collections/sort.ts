@@ -30,7 +30,7 @@ import {
   showElement,
   sourceAt,
 } from "../shared/job-sources.ts";
-import { keyAt, LongReply, runJob } from "../shared/long-replies.ts";
+import { jobSteps, keyAt, LongReply } from "../shared/long-replies.ts";
 
 const NOT_NUMBERS = new CommandError("ERR One or more scores can't be converted into double");
 const BY_IN_CLUSTER = "ERR BY option of SORT denied in cluster mode.";
@@ -303,7 +303,7 @@ function* stored(job: Job, sorting: Sorting) {
   return yield* list.finish();
 }
 
-const run = (context: CommandContext, options: Options): void => {
+function* run(context: CommandContext, options: Options): Steps {
   const { store, reply } = context;
   const { protocol } = reply;
   const source = sourceAt(context, 1, CONTENTS);
@@ -315,24 +315,27 @@ const run = (context: CommandContext, options: Options): void => {
     size: source.size * (1 + options.get.length),
   };
   if (options.target === 0) {
-    const long = runJob(context, { ...plan, steps: (job) => replied(job, sorting, protocol) });
+    const long = yield* jobSteps(context, {
+      ...plan,
+      steps: (job) => replied(job, sorting, protocol),
+    });
     reply.array(long.count);
     long.appendTo(reply);
     return;
   }
   const target = keyAt(context, options.target);
-  const list = runJob(context, { ...plan, target, steps: (job) => stored(job, sorting) });
+  const list = yield* jobSteps(context, { ...plan, target, steps: (job) => stored(job, sorting) });
   list.save(0);
   reply.integer(list.count);
-};
+}
 
-const sort =
-  (mayStore: boolean): Handler =>
-  (context) => {
+const sort = (mayStore: boolean): Handler =>
+  function* (context) {
     if (!collectionKeysFit(context, 1, 2)) return;
     const options = optionsOf(context, mayStore);
     if (typeof options === "string") context.reply.error(options);
-    else if (collectionKeysFit(context, options.target, options.target + 1)) run(context, options);
+    else if (collectionKeysFit(context, options.target, options.target + 1))
+      yield* run(context, options);
   };
 
 export const SORT_HANDLERS: Handlers = { sort: sort(true), sort_ro: sort(false) };

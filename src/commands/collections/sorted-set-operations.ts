@@ -13,7 +13,7 @@ import type { CommandContext, Handler, Handlers } from "../../execution/handler.
 import { orderByScore } from "../../store/jobs/builders.ts";
 import { type JobElement, Relay } from "../../store/jobs/element.ts";
 import { ElementSorter } from "../../store/jobs/element-sorter.ts";
-import type { Job } from "../../store/jobs/job.ts";
+import type { Job, Steps } from "../../store/jobs/job.ts";
 import { PageContent } from "../../store/types/collections/page.ts";
 import { collectionKeysFit, doubleArgument } from "../shared/collection-arguments.ts";
 import { sourceAt } from "../shared/job-sources.ts";
@@ -132,11 +132,11 @@ const optionsOf = (context: CommandContext, form: Form, keys: number): Options |
 };
 
 /** Replies the result in the order of its scores. */
-const replyCombination = (
+function* replyCombination(
   context: CommandContext,
   combination: Combination,
   withScores: boolean,
-): void => {
+): Steps {
   const { reply } = context;
   const { protocol } = reply;
   function* steps(job: Job) {
@@ -152,10 +152,10 @@ const replyCombination = (
     yield* byScore.drain(new Relay(long, write));
     return long;
   }
-  const members = runCombination(context, combination, steps);
+  const members = yield* runCombination(context, combination, steps);
   reply.array(members.count * (withScores && protocol === 2 ? 2 : 1));
   members.appendTo(reply);
-};
+}
 
 /** Redis adds the scores of the smallest input first, and the rounding of a sum depends on that. Equal sizes keep their order. */
 const smallestFirst = (combination: Combination): Combination => {
@@ -168,9 +168,8 @@ const smallestFirst = (combination: Combination): Combination => {
   };
 };
 
-const operate =
-  (form: Form): Handler =>
-  (context) => {
+const operate = (form: Form): Handler =>
+  function* (context) {
     const { reply } = context;
     const keys = keyCount(context, form);
     if (typeof keys === "string") {
@@ -189,9 +188,9 @@ const operate =
     const { weights, aggregate, ignoresScores } = query;
     const given = { operation: form.operation, inputs, weights, aggregate, ignoresScores };
     const combination = form.operation === "diff" ? given : smallestFirst(given);
-    if (form.isStored) storeCombination(context, combination, PageContent.SORTED_SET);
-    else if (form.isCount === true) countIntersection(context, combination, query.limit);
-    else replyCombination(context, combination, query.withScores);
+    if (form.isStored) yield* storeCombination(context, combination, PageContent.SORTED_SET);
+    else if (form.isCount === true) yield* countIntersection(context, combination, query.limit);
+    else yield* replyCombination(context, combination, query.withScores);
   };
 
 const plain = (name: string, operation: SetOperation): Handler =>

@@ -2,8 +2,8 @@
 
 import { CommandError } from "../../base/reply-errors.ts";
 import { integerArgument, isWord, SYNTAX_ERROR } from "../../execution/arguments.ts";
-import { inSteps } from "../../execution/command-steps.ts";
-import type { CommandContext, Handler, Handlers } from "../../execution/handler.ts";
+import type { CommandContext, Handler, HandlerResult, Handlers } from "../../execution/handler.ts";
+import type { Steps } from "../../store/jobs/job.ts";
 import { LONG_ELEMENTS } from "../../store/jobs/jobs.ts";
 import { EncodingFlag } from "../../store/types/collections/page.ts";
 import type { SortedSet } from "../../store/types/collections/sorted-set.ts";
@@ -281,8 +281,9 @@ const count =
     if (found !== undefined) context.reply.integer(found.to - found.from);
   };
 
-const removeRange = (kind: RangeKind): Handler =>
-  inSteps((context) => {
+const removeRange =
+  (kind: RangeKind): Handler =>
+  (context) => {
     const found = openRange(context, kind, sortedSetOf);
     if (found === undefined) return undefined;
     const { set, from, to } = found;
@@ -293,11 +294,11 @@ const removeRange = (kind: RangeKind): Handler =>
     }
     context.reply.integer(to - from);
     return undefined;
-  });
+  };
 
 const range =
   (form: RangeForm): Handler =>
-  (context) => {
+  (context): HandlerResult => {
     const query = rangeQuery(context, form);
     if (typeof query === "string") {
       context.reply.error(query);
@@ -313,7 +314,7 @@ const range =
       else for (let i = 0; i < length; i++) writeRank(context, set, first + i * step, withScores);
       return;
     }
-    replyRange(context, set, {
+    return replyRange(context, set, {
       from: 0,
       to: length,
       open: () => context.store.collections.sortedSet(),
@@ -322,7 +323,7 @@ const range =
     });
   };
 
-const zrangestore = (context: CommandContext): void => {
+function* zrangestore(context: CommandContext): Steps {
   const query = rangeQuery(context, { at: 3, isStored: true });
   if (typeof query === "string") {
     context.reply.error(query);
@@ -336,9 +337,9 @@ const zrangestore = (context: CommandContext): void => {
     step,
   } = selectedRanks(context.store.collections.sortedSet(), query);
   const from = step === 1 ? first : first - length + 1;
-  storeRange(context, { from, to: from + length });
+  yield* storeRange(context, { from, to: from + length });
   context.reply.integer(length);
-};
+}
 
 /** Returns the ranks of the `taken` lowest or highest members, in the order in which they are popped. */
 const poppedRanks = (set: SortedSet, isMax: boolean, taken: number): number[] =>

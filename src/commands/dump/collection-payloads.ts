@@ -9,7 +9,7 @@ import type { Job, Outlet, Steps } from "../../store/jobs/job.ts";
 import type { Store } from "../../store/store.ts";
 import { PageContent } from "../../store/types/collections/page.ts";
 import { openSource, type SourceElements } from "../shared/job-sources.ts";
-import { LongReply, runJob } from "../shared/long-replies.ts";
+import { jobSteps, LongReply } from "../shared/long-replies.ts";
 import { type ValueFacts, ValueWriter, type ValueWriterParts } from "./value-writer.ts";
 
 const STEP_BYTES = 128 * 1024;
@@ -45,7 +45,7 @@ function* listParts(parts: ValueWriterParts, facts: ValueFacts, body: LongReply)
 }
 
 /** Replies the payload of a collection, in the form that Redis has for large ones. */
-export function dumpElements(context: CommandContext, facts: ValueFacts): void {
+export function* dumpElements(context: CommandContext, facts: ValueFacts): Steps {
   const { store, reply } = context;
   const { key, content, count } = facts;
   const dialect = dialectOf(context, facts);
@@ -77,7 +77,7 @@ export function dumpElements(context: CommandContext, facts: ValueFacts): void {
     return yield* sealPayload(writer.take(), body, dialect);
   }
   const plan = { sources: [key], size: sizeOf(store, facts), steps };
-  const { header, body, bytes, footer } = runJob(context, plan);
+  const { header, body, bytes, footer } = yield* jobSteps(context, plan);
   reply.bulkHeader(bytes + footer.length);
   reply.raw(header);
   body.appendTo(reply);

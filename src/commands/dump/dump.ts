@@ -1,14 +1,16 @@
 /** DUMP: a value as bytes that Redis reads, too. */
 import { selectKey } from "../../execution/arguments.ts";
-import type { CommandContext, Handlers } from "../../execution/handler.ts";
+import type { CommandContext, HandlerResult, Handlers } from "../../execution/handler.ts";
 import { type Crc64, crc64 } from "../../rdb/crc64.ts";
 import { REDIS_70 } from "../../rdb/rdb-dialects.ts";
 import { RdbType, type ScoredMember } from "../../rdb/rdb-reader.ts";
 import { footerOf, RdbWriter, stringHeader } from "../../rdb/rdb-writer.ts";
+import type { Steps } from "../../store/jobs/job.ts";
+import { sizeOfBytes } from "../../store/jobs/jobs.ts";
 import { valueTypeOf } from "../../store/keyspace/value-types.ts";
 import { PageContent } from "../../store/types/collections/page.ts";
 import { SYNC_BYTES_MAX } from "../../store/types/strings/values.ts";
-import { keyAt } from "../shared/long-replies.ts";
+import { jobSteps, keyAt } from "../shared/long-replies.ts";
 import { findAnyForRead } from "../shared/lookups.ts";
 import { dialectOf, dumpElements, view } from "./collection-payloads.ts";
 import { factsOf } from "./value-codecs.ts";
@@ -67,32 +69,34 @@ const dumpString = ({ store }: CommandContext, bytesMax: number): RdbWriter => {
   return writer;
 };
 
-/**
- * The checksum of many bytes, over several turns; at once within a transaction, whose next run may see other values.
- */
-export const checksumOf = (
-  { store, client }: CommandContext,
+const CHECKSUM_STEP_BYTES = 64 * 1024;
+
+/** Returns the checksum of bytes of the request, or of a copy of the values of `sources`. */
+export function checksumOf(
+  context: CommandContext,
   pieces: readonly Uint8Array[],
-): Crc64 => {
-  if (client.transaction !== undefined || pieces.length === 1)
-    return pieces.reduce<Crc64 | undefined>((crc, piece) => crc64(piece, crc), undefined)!;
-  return store.prepare(async () => {
+  sources: readonly Buffer[] = [],
+): Steps<Crc64> {
+  function* steps(): Steps<Crc64> {
     let crc: Crc64 | undefined;
-    for (const piece of pieces) {
-      crc = crc64(piece, crc);
-      await store.nextTurn();
-    }
+    for (const piece of pieces)
+      for (let at = 0; at < piece.length; at += CHECKSUM_STEP_BYTES) {
+        if (crc !== undefined) yield;
+        crc = crc64(piece.subarray(at, at + CHECKSUM_STEP_BYTES), crc);
+      }
     return crc!;
-  }, "checksum");
-};
+  }
+  const size = sizeOfBytes(pieces.reduce((sum, { length }) => sum + length, 0));
+  return jobSteps(context, { sources, size, steps });
+}
 
 /** A value that is sent from where it lies. */
-const dumpLongString = (context: CommandContext): void => {
+function* dumpLongString(context: CommandContext): Steps {
   const { store, reply } = context;
   const header = stringHeader(store.strings.length);
   const pieces = [header, ...store.strings.pieces()];
-  reply.bulkPieces([...pieces, footerOf(checksumOf(context, pieces))]);
-};
+  reply.bulkPieces([...pieces, footerOf(yield* checksumOf(context, pieces, [keyAt(context, 1)]))]);
+}
 
 type WriteWhole = (context: CommandContext, bytesMax: number) => RdbWriter;
 
@@ -106,7 +110,7 @@ const COMPACT: Readonly<Record<number, { encoding: string; write: WriteWhole }>>
   [PageContent.HASH]: { encoding: "listpack", write: dumpHash },
 };
 
-const dumpCollection = (context: CommandContext): void => {
+const dumpCollection = (context: CommandContext): HandlerResult => {
   const { store, reply } = context;
   const compact = COMPACT[store.collectionContent];
   const encoding = valueTypeOf(store.collectionContent).encoding(store);
@@ -114,15 +118,15 @@ const dumpCollection = (context: CommandContext): void => {
   if (facts === undefined) reply.nullBulk();
   else if (encoding === compact?.encoding && dialectOf(context, facts) === REDIS_70)
     replyWhole(context, compact.write);
-  else dumpElements(context, facts);
+  else return dumpElements(context, facts);
 };
 
-const dump = (context: CommandContext): void => {
+const dump = (context: CommandContext): HandlerResult => {
   if (!selectKey(context, 1)) return;
   const { store, reply } = context;
   if (!findAnyForRead(context)) reply.nullBulk();
-  else if (store.collectionContent !== 0) dumpCollection(context);
-  else if (store.strings.length > SYNC_BYTES_MAX) dumpLongString(context);
+  else if (store.collectionContent !== 0) return dumpCollection(context);
+  else if (store.strings.length > SYNC_BYTES_MAX) return dumpLongString(context);
   else replyWhole(context, dumpString);
 };
 

@@ -4,10 +4,10 @@ import type { CommandContext } from "../../execution/handler.ts";
 import { type Crc64, crc64 } from "../../rdb/crc64.ts";
 import { type RdbDialect, REDIS_70, REDIS_74, VALKEY_9 } from "../../rdb/rdb-dialects.ts";
 import { footerOf, RdbWriter } from "../../rdb/rdb-writer.ts";
-import type { Job, Outlet, Steps } from "../../store/jobs/job.ts";
+import { atOnce, type Job, type Outlet, type Steps } from "../../store/jobs/job.ts";
 import { LONG_ELEMENTS } from "../../store/jobs/jobs.ts";
 import type { Store } from "../../store/store.ts";
-import { runJob } from "../shared/long-replies.ts";
+import { jobSteps } from "../shared/long-replies.ts";
 import { dialectOf } from "./collection-payloads.ts";
 import { factsOf } from "./value-codecs.ts";
 import { type ValueFacts, ValueWriter } from "./value-writer.ts";
@@ -81,8 +81,10 @@ export function payloadsOf(context: CommandContext, keys: readonly Buffer[]): Ke
     return payloads;
   }
   if (keys.length === 0) return [];
-  return runJob(context, { sources: keys, size: LONG_ELEMENTS, steps }).map((payload) => ({
-    ...payload,
-    ttl: payload.expiry === 0 ? 0 : Math.max(1, payload.expiry - store.nowMs),
-  }));
+  return atOnce(jobSteps(context, { sources: keys, size: LONG_ELEMENTS, steps })).map(
+    (payload) => ({
+      ...payload,
+      ttl: payload.expiry === 0 ? 0 : Math.max(1, payload.expiry - store.nowMs),
+    }),
+  );
 }

@@ -19,7 +19,7 @@ import { readPayload } from "../../rdb/rdb-values.ts";
 import type { Job, Steps } from "../../store/jobs/job.ts";
 import { SYNC_BYTES_MAX } from "../../store/types/strings/values.ts";
 import { reselect, selectCollection } from "../shared/collection-arguments.ts";
-import { keyAt, runJob } from "../shared/long-replies.ts";
+import { jobSteps, keyAt } from "../shared/long-replies.ts";
 import { slotHashOfLinks, warnOfDistantRule } from "../shared/series-links.ts";
 import { lengthMax, tooLong } from "../shared/string-length.ts";
 import { view } from "./collection-payloads.ts";
@@ -69,14 +69,11 @@ const restoreOptions = ({ request }: CommandContext): RestoreOptions | string =>
 };
 
 /** Whether the payload ends as it has to. */
-const isIntact = (context: CommandContext, payload: Buffer): boolean => {
+function* isIntact(context: CommandContext, payload: Buffer): Steps<boolean> {
   if (payload.length < FOOTER_BYTES) return false;
-  const covered = payload.length - CHECKSUM_BYTES;
-  const pieces: Buffer[] = [];
-  for (let at = 0; at < covered; at += SYNC_BYTES_MAX)
-    pieces.push(payload.subarray(at, Math.min(covered, at + SYNC_BYTES_MAX)));
-  return isFooterRight(payload.subarray(-FOOTER_BYTES), checksumOf(context, pieces));
-};
+  const covered = payload.subarray(0, -CHECKSUM_BYTES);
+  return isFooterRight(payload.subarray(-FOOTER_BYTES), yield* checksumOf(context, [covered]));
+}
 
 const checkLength = (context: CommandContext, bytes: number): void => {
   if (bytes > lengthMax(context)) throw new CommandError(tooLong(context, bytes));
@@ -94,7 +91,7 @@ const restoreString = (context: CommandContext, payload: Buffer): BuiltValue => 
   return { save: (expiry) => context.store.strings.put(value.text, 0, value.text.length, expiry) };
 };
 
-const restoreElements = (context: CommandContext, borrowed: Buffer): BuiltValue => {
+function* restoreElements(context: CommandContext, borrowed: Buffer): Steps<BuiltValue> {
   const { store, request } = context;
   const { expiryMs } = store;
   // A request without large arguments is only borrowed.
@@ -109,10 +106,10 @@ const restoreElements = (context: CommandContext, borrowed: Buffer): BuiltValue 
   const isSeries = payload[0] === RdbType.MODULE && readPayload(payload).type === "time series";
   // A compressed payload may have more elements than bytes.
   const size = payload.length * (isSeries ? SERIES_BYTE_WORK : 1);
-  return runJob(context, { sources: [], target: keyAt(context, 1), size, steps });
-};
+  return yield* jobSteps(context, { sources: [], target: keyAt(context, 1), size, steps });
+}
 
-const restore = (context: CommandContext): void => {
+function* restore(context: CommandContext): Steps {
   if (!selectCollection(context, 1)) return;
   const { store, request, reply } = context;
   const options = restoreOptions(context);
@@ -130,14 +127,16 @@ const restore = (context: CommandContext): void => {
     return;
   }
   const payload = view(request.bytes, request.starts[3]!, request.ends[3]!);
-  if (!isIntact(context, payload)) {
+  if (!(yield* isIntact(context, payload))) {
     reply.error(NOT_INTACT);
     return;
   }
   const time = timeArgument(context, 2, options.isAbsolute ? PXAT : PX);
   const expiry = ttl === 0 ? 0 : Math.min(time, EXPIRY_MAX);
-  const read = payload[0] === RdbType.STRING ? restoreString : restoreElements;
-  const value = read(context, payload);
+  const isString = payload[0] === RdbType.STRING;
+  const value = isString
+    ? restoreString(context, payload)
+    : yield* restoreElements(context, payload);
   reselect(context, 1);
   // That MIGRATE would then delete the key.
   if (isBeingSent(context)) throw BEING_SENT;
@@ -147,6 +146,6 @@ const restore = (context: CommandContext): void => {
   if (payload[0] === RdbType.MODULE && slotHashOfLinks(context) !== undefined)
     warnOfDistantRule(context, 1);
   reply.ok();
-};
+}
 
 export const RESTORE_HANDLERS: Handlers = { restore, "restore-asking": restore };

@@ -5,8 +5,7 @@
 
 import { isNumber, JsonKind, type JsonText, lastingText } from "../../base/json/json-text.ts";
 import { CommandError } from "../../base/reply-errors.ts";
-import type { SteppedHandler } from "../../execution/command-steps.ts";
-import type { CommandContext } from "../../execution/handler.ts";
+import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import type { ReplyWriter } from "../../resp/reply-writer.ts";
 import type { Steps } from "../../store/jobs/job.ts";
 import { isBoolean } from "../../store/types/json/comparison.ts";
@@ -247,7 +246,7 @@ function* trimArrays(context: CommandContext): Steps {
   replyCounts(context, path, counts);
 }
 
-export const JSON_CHANGE_HANDLERS: Record<string, SteppedHandler> = {
+export const JSON_CHANGE_HANDLERS: Handlers = {
   "json.numincrby": calculating("add"),
   "json.nummultby": calculating("multiply"),
   "json.numpowby": calculating("power"),

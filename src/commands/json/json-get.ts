@@ -14,8 +14,8 @@ import {
 } from "../../base/json/json-text.ts";
 import { CommandError, OUT_OF_MEMORY } from "../../base/reply-errors.ts";
 import { isWord, keysFit } from "../../execution/arguments.ts";
-import { endStep, type SteppedHandler } from "../../execution/command-steps.ts";
-import type { CommandContext } from "../../execution/handler.ts";
+import { endStep } from "../../execution/command-steps.ts";
+import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import type { ReplyWriter } from "../../resp/reply-writer.ts";
 import type { Job, Steps } from "../../store/jobs/job.ts";
 import type { JsonDocument } from "../../store/types/json/document.ts";
@@ -327,7 +327,7 @@ function getMany(context: CommandContext): Steps | undefined {
   return undefined;
 }
 
-export const JSON_GET_HANDLERS: Record<string, SteppedHandler> = {
+export const JSON_GET_HANDLERS: Handlers = {
   "json.get": get,
   "json.mget": getMany,
 };

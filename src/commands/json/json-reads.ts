@@ -6,8 +6,7 @@
 import { isContainer, isNumber, JsonKind, JsonText, unescaped } from "../../base/json/json-text.ts";
 import type { CommandError } from "../../base/reply-errors.ts";
 import { formatShortest } from "../../base/text/double.ts";
-import type { SteppedHandler } from "../../execution/command-steps.ts";
-import type { CommandContext } from "../../execution/handler.ts";
+import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import type { ReplyWriter } from "../../resp/reply-writer.ts";
 import type { Steps } from "../../store/jobs/job.ts";
 import { areEqualTexts } from "../../store/types/json/comparison.ts";
@@ -202,7 +201,7 @@ function* debugMemory(context: CommandContext): Steps {
   else context.reply.array(0);
 }
 
-export const JSON_READ_HANDLERS: Record<string, SteppedHandler> = {
+export const JSON_READ_HANDLERS: Handlers = {
   "json.type": asking({
     isWrapped: true,
     answer: (value, reply) => reply.bulkLatin1(typeNameOf(value)),

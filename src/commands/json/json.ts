@@ -12,7 +12,7 @@ import {
 } from "../../base/json/json-text.ts";
 import { CommandError, Refusal } from "../../base/reply-errors.ts";
 import { isWord } from "../../execution/arguments.ts";
-import { inSteps, type SteppedHandler } from "../../execution/command-steps.ts";
+import { runSteps } from "../../execution/command-steps.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import type { Job, Steps } from "../../store/jobs/job.ts";
 import { isLongText, type JsonRoute } from "../../store/types/json/editor.ts";
@@ -287,7 +287,7 @@ function* clear(context: CommandContext): Steps {
   context.reply.integer(count);
 }
 
-const HANDLERS: Record<string, SteppedHandler> = {
+const HANDLERS: Handlers = {
   ...JSON_GET_HANDLERS,
   ...JSON_READ_HANDLERS,
   ...JSON_CHANGE_HANDLERS,
@@ -301,8 +301,12 @@ const HANDLERS: Record<string, SteppedHandler> = {
 
 /** Only a run that starts a job or pauses leaves texts behind, and that run ends with an interrupt. */
 export const JSON_HANDLERS: Handlers = Object.fromEntries(
-  Object.entries(HANDLERS).map(([name, stepped]) => {
-    const handler = inSteps(stepped);
-    return [name, (context: CommandContext) => withPassingTexts(handler, context)];
+  Object.entries(HANDLERS).map(([name, handler]) => {
+    const run = (context: CommandContext): void => {
+      const start = context.reply.length;
+      const steps = handler(context);
+      if (steps !== undefined) runSteps(context, steps, start);
+    };
+    return [name, (context: CommandContext) => withPassingTexts(run, context)];
   }),
 );

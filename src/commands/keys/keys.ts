@@ -9,10 +9,11 @@ import { CommandError } from "../../base/reply-errors.ts";
 import { isTemporaryKey } from "../../base/temporary-keys.ts";
 import { isSameKey, isWord, keysFit, SYNTAX_ERROR, selectKey } from "../../execution/arguments.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
-import { copyPlan, stringCopyPlan } from "../../store/jobs/copy.ts";
+import { copyPlan } from "../../store/jobs/copy.ts";
+import type { Steps } from "../../store/jobs/job.ts";
 import { valueTypeOf } from "../../store/keyspace/value-types.ts";
 import { PageContent } from "../../store/types/collections/page.ts";
-import { keyAt, runJob } from "../shared/long-replies.ts";
+import { jobSteps, keyAt } from "../shared/long-replies.ts";
 import { findAnyForRead } from "../shared/lookups.ts";
 import { rulesAt } from "../shared/series-links.ts";
 import { databaseArgument, refuseInCluster, requireDatabase } from "./database-argument.ts";
@@ -51,47 +52,34 @@ const type = (context: CommandContext): void => {
   reply.simple(findAnyForRead(context) ? valueTypeOf(store.collectionContent).name : "none");
 };
 
-/** Copies the found collection, the key at argument 1, with its expiry to the key at argument `index` in a key space. */
-const copyCollection = (context: CommandContext, index: number, targetSpace: number): void => {
-  const { store } = context;
-  const { type, expiry } = store.found;
-  const target = keyAt(context, index);
-  if (type !== RecordType.PAGED) {
-    store.copyPacked(target, targetSpace);
-    return;
-  }
-  runJob(context, { ...copyPlan(store.found, keyAt(context, 1), target), targetSpace }).save(
-    expiry,
-  );
-};
-
 /**
  * Copies the value and the expiry from the key at argument 1 to the one at argument `target` in `database`. No key is selected afterwards.
  * REQUIRES: the key at argument 1 exists.
  */
-const copyKey = (context: CommandContext, target: number, database: number): void => {
-  const { store, request } = context;
-  const { bytes, starts, ends } = request;
-  // A refusal must leave the command's database selected, too.
-  store.inDatabase(store.database, () => {
-    store.select(bytes, starts[1]!, ends[1]!);
-    store.findAny();
-    if (store.collectionContent !== 0) {
-      copyCollection(context, target, store.databases.spaceOf(database));
-      return;
+function* copyKey(context: CommandContext, target: number, database: number): Steps {
+  const { store } = context;
+  const { found, strings, database: own } = store;
+  selectKey(context, 1);
+  store.findAny();
+  const { type, expiry } = found;
+  const targetSpace = store.databases.spaceOf(database);
+  try {
+    if (type === RecordType.PACKED) {
+      store.copyPacked(keyAt(context, target), targetSpace);
+    } else if (type === RecordType.PAGED || strings.length > store.valueBytesMax) {
+      const plan = copyPlan(found, keyAt(context, 1), keyAt(context, target));
+      (yield* jobSteps(context, { ...plan, targetSpace })).save(expiry);
+    } else {
+      const pieces = strings.pieces();
+      store.database = database;
+      selectKey(context, target);
+      strings.putPieces(pieces, expiry);
     }
-    const expiry = store.found.expiry;
-    if (!store.strings.isInline && store.strings.length > store.valueBytesMax) {
-      const plan = stringCopyPlan(store.found, keyAt(context, 1), keyAt(context, target));
-      runJob(context, { ...plan, targetSpace: store.databases.spaceOf(database) }).save(expiry);
-      return;
-    }
-    const pieces = store.strings.pieces();
-    store.database = database;
-    store.select(bytes, starts[target]!, ends[target]!);
-    store.strings.putPieces(pieces, expiry);
-  });
-};
+  } finally {
+    // A refusal must leave the command's database selected, too.
+    store.database = own;
+  }
+}
 
 const existsIn = ({ store, request }: CommandContext, index: number, database: number): boolean =>
   store.inDatabase(database, () => {
@@ -99,7 +87,7 @@ const existsIn = ({ store, request }: CommandContext, index: number, database: n
     return store.findAny();
   });
 
-const renameKey = (context: CommandContext, isRefusedIfTaken: boolean): void => {
+function* renameKey(context: CommandContext, isRefusedIfTaken: boolean): Steps {
   const { store, request, reply } = context;
   if (!keysFit(context, 1, 3, 1)) return;
   store.select(request.bytes, request.starts[1]!, request.ends[1]!);
@@ -120,21 +108,13 @@ const renameKey = (context: CommandContext, isRefusedIfTaken: boolean): void => 
       return;
     }
   }
-  copyKey(context, 2, store.database);
+  yield* copyKey(context, 2, store.database);
   if (isSeries) rulesAt(context, 1).passTo(request.latin1(2));
   store.select(request.bytes, request.starts[1]!, request.ends[1]!);
   store.remove();
   if (isRefusedIfTaken) reply.integer(1);
   else reply.ok();
-};
-
-const rename = (context: CommandContext): void => {
-  renameKey(context, false);
-};
-
-const renamenx = (context: CommandContext): void => {
-  renameKey(context, true);
-};
+}
 
 /** Reads the options of COPY. `replaces` says whether REPLACE is among them. */
 const copyOptions = (context: CommandContext): { database: number; replaces: boolean } => {
@@ -155,7 +135,7 @@ const copyOptions = (context: CommandContext): { database: number; replaces: boo
   return { database, replaces };
 };
 
-const copy = (context: CommandContext): void => {
+function* copy(context: CommandContext): Steps {
   const { store, request, reply } = context;
   if (!keysFit(context, 1, 3, 1)) return;
   const { database, replaces } = copyOptions(context);
@@ -167,14 +147,14 @@ const copy = (context: CommandContext): void => {
     reply.integer(0);
     return;
   }
-  copyKey(context, 2, database);
+  yield* copyKey(context, 2, database);
   // An import builds a large series under another name, and publishes it with its links by COPY.
   if (isSeries && !(context.client.isFeed && isTemporaryKey(keyAt(context, 1))))
     store.inDatabase(database, () => rulesAt(context, 2).change({ source: undefined, rules: [] }));
   reply.integer(1);
-};
+}
 
-const move = (context: CommandContext): void => {
+function* move(context: CommandContext): Steps {
   const { store, reply } = context;
   refuseInCluster(context, "MOVE");
   const database = databaseArgument(context, 2);
@@ -185,11 +165,11 @@ const move = (context: CommandContext): void => {
     reply.integer(0);
     return;
   }
-  copyKey(context, 1, database);
+  yield* copyKey(context, 1, database);
   selectKey(context, 1);
   store.remove();
   reply.integer(1);
-};
+}
 
 export const KEY_HANDLERS: Handlers = {
   del,
@@ -197,8 +177,8 @@ export const KEY_HANDLERS: Handlers = {
   exists: (context) => countKeys(context, false),
   touch: (context) => countKeys(context, true),
   type,
-  rename,
-  renamenx,
+  rename: (context) => renameKey(context, false),
+  renamenx: (context) => renameKey(context, true),
   copy,
   move,
 };

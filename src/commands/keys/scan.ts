@@ -2,7 +2,7 @@
  * KEYS and SCAN. Neither stalls other clients.
  *
  * The pages of SCAN have an upper bound, whatever COUNT asks for. KEYS reads page after page, and lets the event loop turn
- * after each slice of time. In a transaction it reads all keys in one go, so that no other command runs in between.
+ * after each slice of time. In a transaction no other command on data runs in between.
  */
 
 import { KEY_BYTES_MAX } from "../../base/record/record.ts";
@@ -19,12 +19,14 @@ import { shardedCluster, WHOLE } from "../../execution/cluster-context.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import { bulkOf, elementsOf } from "../../resp/reply-splitter.ts";
 import type { ReplyWriter } from "../../resp/reply-writer.ts";
+import { awaited, inUnit, type Job, type Steps } from "../../store/jobs/job.ts";
 import { POSITIONS, positionsOf, type ScanPage } from "../../store/keyspace/scan.ts";
 import type { ScannedKey } from "../../store/keyspace/scanned-key.ts";
 import { valueTypeOf } from "../../store/keyspace/value-types.ts";
 import { holdLarge } from "../../store/units/large-hold.ts";
 import { unknownScanOption } from "../shared/collection-arguments.ts";
 import { cursorAt, INVALID_CURSOR } from "../shared/cursor.ts";
+import { walkSteps } from "../shared/long-replies.ts";
 import { KeyList, type ListedKey } from "./scan-key-list.ts";
 
 /** Most keys that one SCAN returns. Keys of the same position are never divided, so there can be a few more. */
@@ -162,24 +164,9 @@ function readPage(
   return { next: page.next, keys: ofType };
 }
 
-function keys(context: CommandContext): void {
-  const { client, store, request, reply } = context;
-  const glob = globArgument(request, 1);
-  let list: KeyList;
-  if (client.transaction === undefined) {
-    list = store.prepare(() => collect(context, pagesFor(context, glob)), "keys");
-    store.tagNewest();
-  } else {
-    list = new KeyList(store.account.slabs, client.work.slabs);
-    let cursor = 0;
-    do {
-      const page = store.keyspace.scan(cursor, SLICE_KEYS, POSITIONS, glob);
-      for (const key of page.keys) list.add(key);
-      if (list.byteLength > store.account.portionBytes) throw OUT_OF_MEMORY;
-      cursor = page.next;
-    } while (cursor !== 0);
-  }
-  list.reply(reply);
+function* keys(context: CommandContext): Steps {
+  const pageAt = pagesFor(context, globArgument(context.request, 1));
+  (yield* walkSteps(context, (job) => collect(context, job, pageAt))).reply(context.reply);
 }
 
 interface KeyPage {
@@ -188,27 +175,17 @@ interface KeyPage {
   readonly keys: readonly ListedKey[];
 }
 
-type ReadPage = (position: number) => Promise<KeyPage>;
+type ReadPage = (position: number) => Steps<KeyPage>;
 
 /** Returns the function that reads pages for KEYS: of the whole cluster, or of this node. */
 function pagesFor({ server, client, store, request }: CommandContext, glob: Glob): ReadPage {
   const cluster = shardedCluster(server);
-  if (cluster?.keys.isListedWhole(client) !== true) {
-    const { space, nowMs } = store;
-    return async (position) => {
-      let page: ScanPage = { next: 0, keys: [] };
-      await store.runUnit(() => {
-        store.space = space;
-        store.nowMs = Math.max(store.nowMs, nowMs);
-        page = store.keyspace.scan(position, SLICE_KEYS, POSITIONS, glob);
-      });
-      return page;
-    };
-  }
+  if (client.transaction !== undefined || cluster?.keys.isListedWhole(client) !== true)
+    return (position) => inUnit(() => store.keyspace.scan(position, SLICE_KEYS, POSITIONS, glob));
   const pattern = Buffer.from(request.bytes.subarray(request.starts[1]!, request.ends[1]!));
   const words = [Buffer.from("MATCH"), pattern, Buffer.from("COUNT"), Buffer.from(`${COUNT_MAX}`)];
-  return async (position) => {
-    const { next, keys: found } = await cluster.keys.page(client, position, words);
+  return function* (position) {
+    const { next, keys: found } = yield* awaited(cluster.keys.page(client, position, words));
     const all = elementsOf(found)
       .map((each) => bulkOf(each))
       .map((bytes) => ({ bytes, start: 0, end: bytes.length }));
@@ -216,18 +193,17 @@ function pagesFor({ server, client, store, request }: CommandContext, glob: Glob
   };
 }
 
-/** Reads the keys that match, over several turns of the event loop. A key that exists all the while is always included. */
-async function collect({ store, client }: CommandContext, pageAt: ReadPage): Promise<KeyList> {
-  const positions = positionsOf(store.space);
-  const list = new KeyList(store.account.slabs, client.work.slabs);
+/** Reads the keys that match. A key that exists all the while is always included. */
+function* collect({ store, client }: CommandContext, job: Job, pageAt: ReadPage): Steps<KeyList> {
+  const positions = positionsOf(job.space);
+  const list = new KeyList(store.account.slabs, job.slabs);
   let page: KeyPage = { next: 0, keys: [] };
   let heldBytes = LIST_BYTES_FREE;
   do {
-    page = await pageAt(page.next);
+    page = yield* pageAt(page.next);
     for (const key of page.keys) list.add(key);
-    if (store.shouldYield()) await store.nextTurn();
-    if (client.isClosed) return list;
-    if (list.byteLength <= heldBytes || page.next === 0) continue;
+    if (!job.isInTurns && list.byteLength > store.account.portionBytes) throw OUT_OF_MEMORY;
+    if (!job.isInTurns || list.byteLength <= heldBytes || page.next === 0) continue;
     // Hashes are uniform, so the part that has been read predicts the length of the whole list. If many keys share a hash tag,
     // the prediction can be far too high: it is capped by the budget.
     const expected = Math.ceil((list.byteLength * positions) / page.next);
@@ -237,7 +213,7 @@ async function collect({ store, client }: CommandContext, pageAt: ReadPage): Pro
     );
     const bytes = wanted - heldBytes;
     heldBytes += bytes;
-    await holdLarge(store.account, client.work, bytes);
+    yield holdLarge(store.account, client.work, bytes);
   } while (page.next !== 0);
   return list;
 }

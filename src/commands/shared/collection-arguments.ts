@@ -1,4 +1,6 @@
 /** Shared by the commands of all collections: selecting keys, floats, random elements, HSCAN and its relatives. */
+
+import { countWork } from "../../base/progress.ts";
 import { doubleAt, FLOAT_BYTES_MAX, isUnderflow } from "../../base/text/double.ts";
 import { Glob } from "../../base/text/glob.ts";
 import { INT64_MAX } from "../../base/text/integer.ts";
@@ -108,6 +110,7 @@ export function collectionKeysFit(context: CommandContext, first: number, end: n
 
 /** Returns argument `index` as a double, or undefined if it is not one. */
 export const doubleArgument = ({ request }: CommandContext, index: number): number | undefined => {
+  countWork(1);
   if (request.byteLength(index) > FLOAT_BYTES_MAX) return undefined;
   const value = doubleAt(request.bytes, request.starts[index]!, request.ends[index]!);
   if (value === 0 && isUnderflow(request.bytes, request.starts[index]!, request.ends[index]!))

@@ -50,7 +50,9 @@ export function sourceAt(
   if (!contents.includes(content)) throw WRONG_TYPE;
   const { expiry } = store.found;
   const bulk = bulkOf(store.found);
-  const { count } = openSelected(store.collections, content);
+  const elements = openSelected(store.collections, content);
+  const { count } = elements;
+  store.collections.giveBack(elements);
   return { key, content, count, size: Math.max(count, bulk), expiry };
 }
 

@@ -7,7 +7,7 @@ import type { CommandContext } from "../../execution/handler.ts";
 import { type BuiltCollection, ListBuilder, NamedBuilder } from "../../store/jobs/builders.ts";
 import { ELEMENT_BYTES } from "../../store/jobs/copy.ts";
 import { JobElement, Relay } from "../../store/jobs/element.ts";
-import { bothOutlets, type Job, type Steps } from "../../store/jobs/job.ts";
+import { atOnce, bothOutlets, type Job, type Steps } from "../../store/jobs/job.ts";
 import { LONG_ELEMENTS } from "../../store/jobs/jobs.ts";
 import { PageContent } from "../../store/types/collections/page.ts";
 import { reselect } from "./collection-arguments.ts";
@@ -20,7 +20,7 @@ import {
   showElement,
   sourceAt,
 } from "./job-sources.ts";
-import { keyAt, LongReply, runJob } from "./long-replies.ts";
+import { jobSteps, keyAt, LongReply } from "./long-replies.ts";
 import { replyScore } from "./scores.ts";
 
 const CONTENTS = [PageContent.SET, PageContent.SORTED_SET, PageContent.LIST];
@@ -54,16 +54,22 @@ function* ofRanges(job: Job, source: JobSource, ranges: readonly IndexRange[]) {
   return yield* builder.finish();
 }
 
-/** The plan to do that for the key at argument 1. */
-function planOfRanges(context: CommandContext, source: JobSource, ranges: readonly IndexRange[]) {
+/** Does that for the key at argument 1. */
+function* saveRanges(
+  context: CommandContext,
+  source: JobSource,
+  ranges: readonly IndexRange[],
+  { expiry = 0, partsBefore = 0 } = {},
+): Steps {
   const size = sizeOf(source, lengthOf(ranges));
   const steps = (job: Job) => ofRanges(job, source, ranges);
-  return { sources: [source.key], target: keyAt(context, 1), size, steps };
+  const plan = { sources: [source.key], target: keyAt(context, 1), partsBefore, size, steps };
+  (yield* jobSteps(context, plan)).save(expiry);
 }
 
 /** Replaces the key at argument 1 by a range of the sorted set at argument 2. */
-export function storeRange(context: CommandContext, range: IndexRange): void {
-  runJob(context, planOfRanges(context, sourceAt(context, 2, CONTENTS), [range])).save(0);
+export function storeRange(context: CommandContext, range: IndexRange): Steps {
+  return saveRanges(context, sourceAt(context, 2, CONTENTS), [range]);
 }
 
 /** Returns the collection at argument `index` if it is to be built anew without `removed` of its elements. */
@@ -80,11 +86,11 @@ function rebuiltSource(
   if (source.count - removed <= (isList ? LONG_ELEMENTS : removed)) return source;
   const writtenBytes = isList ? 0 : removalBytesOf(source, removed);
   const isTooMuch = removed > removedMax || writtenBytes > unitBytesMax * REMOVAL_SHARE;
-  return isTooMuch && jobs.canTakeTurns ? source : undefined;
+  return isTooMuch && jobs.takesTurns(true) ? source : undefined;
 }
 
 /**
- * Reduces the list or sorted set at argument 1, which has `count` elements, to the ranges `kept`. Returns false, and does nothing,
+ * Reduces the list or sorted set at argument 1, which has `count` elements, to the ranges `kept`. Returns undefined
  * if the caller should remove the others where they lie.
  */
 export function keepOnly(
@@ -92,12 +98,10 @@ export function keepOnly(
   count: number,
   kept: readonly IndexRange[],
   removedMax?: number,
-) {
+): Steps | undefined {
   const source = rebuiltSource(context, 1, count - lengthOf(kept), removedMax);
-  if (source === undefined) return false;
-  const plan = { ...planOfRanges(context, source, kept), partsBefore: Infinity };
-  runJob(context, plan).save(source.expiry);
-  return true;
+  if (source === undefined) return undefined;
+  return saveRanges(context, source, kept, { expiry: source.expiry, partsBefore: Infinity });
 }
 
 /** Runs a job that writes some elements of the source to the reply, and builds the source anew from the others. */
@@ -112,20 +116,16 @@ function divide(
     const long = new LongReply(job, protocol);
     return { long, rest: yield* build(job, long) };
   }
-  const { long, rest } = runJob(context, {
-    sources: [],
-    target: source.key,
-    partsBefore: Infinity,
-    size: source.size,
-    steps,
-  });
+  const { key, size } = source;
+  const plan = { sources: [key], target: key, partsBefore: Infinity, size, steps };
+  const { long, rest } = atOnce(jobSteps(context, plan));
   rest.save(source.expiry);
   long.appendTo(context.reply);
 }
 
 /**
  * Pops `count` elements from an end of the list or sorted set at argument `index`, and replies them without a header. `isPaired`:
- * each member is an array with its score. Returns false as keepOnly() does.
+ * each member is an array with its score. Returns false if the caller should remove them in place.
  */
 export function popVeryMany(
   context: CommandContext,
@@ -194,8 +194,9 @@ export function* removeMany(
   ];
   const isInSteps = hasRoomForSteps(context, to - from);
   const stepMembers = isInSteps ? STEP_MEMBERS : to - from;
-  const isRebuilt = keepOnly(context, count, kept, isInSteps ? REMOVED_IN_STEPS_MAX : REMOVED_MAX);
-  for (let left = isRebuilt ? 0 : to - from; left > 0; left -= stepMembers) {
+  const rebuilding = keepOnly(context, count, kept, isInSteps ? REMOVED_IN_STEPS_MAX : REMOVED_MAX);
+  if (rebuilding !== undefined) yield* rebuilding;
+  for (let left = rebuilding === undefined ? to - from : 0; left > 0; left -= stepMembers) {
     collections.release();
     reselect(context, 1);
     const set = collections.sortedSet();

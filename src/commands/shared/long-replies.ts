@@ -5,10 +5,10 @@
 
 import { SlabWriter } from "../../base/memory/slab-pool.ts";
 import { digestOfRequest } from "../../execution/arguments.ts";
-import type { CommandContext } from "../../execution/handler.ts";
+import type { CommandContext, HandlerResult } from "../../execution/handler.ts";
 import { ReplyWriter } from "../../resp/reply-writer.ts";
 import { bulkOf, ELEMENT_BYTES } from "../../store/jobs/copy.ts";
-import { atOnce, type Job, type Outlet, type Steps } from "../../store/jobs/job.ts";
+import type { Job, Outlet, Steps } from "../../store/jobs/job.ts";
 import { type JobPlan, LONG_ELEMENTS } from "../../store/jobs/jobs.ts";
 
 const STEP_BYTES = 128 * 1024;
@@ -22,11 +22,6 @@ export const keyAt = ({ request }: CommandContext, index: number): Buffer =>
  * Returns the result of a job for the current command. Collections that the command has opened are not valid afterwards.
  * `ordinal` tells the jobs of one command apart.
  */
-export function runJob<T>(context: CommandContext, plan: JobPlan<T>, ordinal = 0): T {
-  return atOnce(jobSteps(context, plan, ordinal));
-}
-
-/** As runJob(), for a handler in steps (execution/command-steps.ts). */
 export function jobSteps<T>(context: CommandContext, plan: JobPlan<T>, ordinal = 0): Steps<T> {
   const { server, store, client, request, reply } = context;
   const name = (): string => `${reply.protocol} ${ordinal} ${digestOfRequest(request)}`;
@@ -37,6 +32,12 @@ export function jobSteps<T>(context: CommandContext, plan: JobPlan<T>, ordinal =
     // READONLY asks to spare the writer, and its replies may be too long to forward.
     canForward: () => router?.canForward(client) === true && !router.isReadonly(client),
   });
+}
+
+/** Runs a job that walks the keys. No guard has them all, so within a transaction or a script it stays in that unit. */
+export function walkSteps<T>(context: CommandContext, steps: JobPlan<T>["steps"]): Steps<T> {
+  const size = context.client.transaction === undefined ? LONG_ELEMENTS : 0;
+  return jobSteps(context, { sources: [], size, steps });
 }
 
 /** The elements of a reply, without its header. */
@@ -99,12 +100,12 @@ export function replyRange<T extends { readonly count: number }>(
   context: CommandContext,
   elements: T,
   range: Range<T>,
-): void {
+): HandlerResult {
   const { reply } = context;
   const { from, to, write } = range;
   if (to - from >= LONG_ELEMENTS || isBulky(context, (to - from) / elements.count))
-    replyLongRange(context, range);
-  else for (let index = from; index < to; index++) write(reply, elements, index);
+    return replyLongRange(context, range);
+  for (let index = from; index < to; index++) write(reply, elements, index);
 }
 
 /** Whether that share of the collection at argument 1 has megabytes, however few its elements are. */
@@ -113,7 +114,7 @@ function isBulky({ store, request }: CommandContext, share: number): boolean {
   return store.findAny() && bulkOf(store.found) * ELEMENT_BYTES * share >= BULKY_BYTES;
 }
 
-function replyLongRange<T>(context: CommandContext, range: Range<T>): void {
+function* replyLongRange<T>(context: CommandContext, range: Range<T>): Steps {
   const { from, to } = range;
   const { protocol } = context.reply;
   const key = keyAt(context, 1);
@@ -131,7 +132,6 @@ function replyLongRange<T>(context: CommandContext, range: Range<T>): void {
     yield* job.each({ from, to, open, visit }, long);
     return long;
   }
-  runJob(context, { sources: [key], size: LONG_ELEMENTS + to - from, steps }).appendTo(
-    context.reply,
-  );
+  const plan = { sources: [key], size: LONG_ELEMENTS + to - from, steps };
+  (yield* jobSteps(context, plan)).appendTo(context.reply);
 }

@@ -5,6 +5,7 @@
  * Why not a job: each write of the index would void it.
  */
 
+import { showProgress } from "../../base/progress.ts";
 import { CommandError, Refusal } from "../../base/reply-errors.ts";
 import type { CommandContext, Handler } from "../../execution/handler.ts";
 import { LACKS_MEMORY, QueryMemory } from "../../search/query/query-memory.ts";
@@ -78,6 +79,7 @@ class QueryRun<T> {
     this.isReady = this.#work.isReady?.() ?? true;
     if (!this.isReady) return false;
     for (let count = 0; this.#due.done !== true; count++) {
+      showProgress();
       if (count === TURN_STEPS || (count > 0 && this.#isLate())) return false;
       if (this.memory.isShort || !attempt(this.#due.value)) return false;
       this.#due = this.#steps.next();
@@ -121,7 +123,6 @@ async function finishInTurns<T>(
   }
 }
 
-/** For a handler that runs inSteps(). */
 export function* runQuery<T>(context: CommandContext, work: QueryWork<T>): Steps<T> {
   const { store } = context;
   const run = new QueryRun(context, work);
@@ -145,9 +146,14 @@ export function* runQuery<T>(context: CommandContext, work: QueryWork<T>): Steps
 
 /** A query selects other databases. It also reads cached records, so its reply has to wait for all writes so far. */
 export function onIndexes(handler: Handler): Handler {
-  return (context) => {
+  return function* (context) {
     const { store } = context;
+    const { database } = store;
     store.tagNewest();
-    store.inDatabase(store.database, () => handler(context));
+    try {
+      yield* handler(context) ?? [];
+    } finally {
+      store.database = database;
+    }
   };
 }

@@ -1,4 +1,6 @@
 /** Random numbers for commands. A command that runs again after a wait gets the same numbers. */
+
+import { countWork } from "../../base/progress.ts";
 import type { CommandContext } from "../../execution/handler.ts";
 
 const MAP_ENTRY_BYTES = 64;
@@ -12,6 +14,7 @@ export function randomNumbers({ server, client }: CommandContext): () => number 
       0x9e3779b1,
     ) ^ client.id;
   return () => {
+    countWork(1);
     const state = (work.randomSeed + Math.imul(work.draw(), 0x6d2b79f5)) | 0;
     let mixed = Math.imul(state ^ (state >>> 15), state | 1);
     mixed ^= mixed + Math.imul(mixed ^ (mixed >>> 7), mixed | 61);

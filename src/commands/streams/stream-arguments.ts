@@ -4,6 +4,7 @@
  * Hot: ordinary arguments allocate nothing.
  */
 
+import { countWork } from "../../base/progress.ts";
 import { KEY_BYTES_MAX } from "../../base/record/record.ts";
 import { CommandError } from "../../base/reply-errors.ts";
 import {
@@ -81,6 +82,7 @@ const parsePart = (
 
 /** Reads bytes[start, end) into `id`. Leaves the sequence as it is if the text has none. */
 export const parseId = (bytes: Buffer, start: number, end: number, id: StreamId): IdForm => {
+  countWork(1);
   if (start < 0 || end - start > ID_TEXT_BYTES_MAX) return "invalid";
   let dash = start;
   while (dash < end && bytes[dash] !== DASH) dash++;

@@ -2,11 +2,16 @@
  * BITOP: logic on whole values (https://redis.io/docs/latest/commands/bitop/). The result is as long as the longest value.
  * Shorter ones count as followed by zeros.
  */
-import { SLAB_BYTES, type SlabPool } from "../../base/memory/slab-pool.ts";
+import { SLAB_BYTES } from "../../base/memory/slab-pool.ts";
+import { counted } from "../../base/progress.ts";
 import { isWord, keysFit, SYNTAX_ERROR, selectKey } from "../../execution/arguments.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import { admitWork } from "../../execution/working-memory.ts";
-import { type Fold, SYNC_BYTES_MAX } from "../../store/types/strings/values.ts";
+import type { Job, Steps } from "../../store/jobs/job.ts";
+import { sizeOfBytes } from "../../store/jobs/jobs.ts";
+import { readString } from "../../store/jobs/string-reads.ts";
+import { SYNC_BYTES_MAX } from "../../store/types/strings/values.ts";
+import { jobSteps } from "../shared/long-replies.ts";
 import { findForRead } from "../shared/lookups.ts";
 
 const ONE_SOURCE = "ERR BITOP NOT must be called with a single source key.";
@@ -61,32 +66,31 @@ function keepSingleBits(result: Buffer, several: Buffer, at: number, source: Buf
 }
 
 /** Combines the sources, one after the other, into a result that starts as zeros. */
-class OperationFold implements Fold {
+class OperationFold {
   readonly #operation: Operation;
   readonly #byteLength: number;
-  /** Pool for the pieces of a long result. Undefined if the result is short: it has one piece. */
-  readonly #pool: SlabPool | undefined;
+  /** Owns the slabs of a long result. Undefined if the result is short: it has one piece. */
+  readonly #job: Job | undefined;
   readonly #pieceBytes: number;
   readonly #pieces: Buffer[] = [];
-  readonly #slabs: Buffer[] = [];
   /** Number of bytes taken from the first source. AND copies these, and combines later sources with them. */
   #begun = 0;
   #othersBytes: number;
   /** For ONE: the bits that several sources have had. */
   readonly #several: OperationFold | undefined;
 
-  constructor(plan: FoldPlan, pool?: SlabPool) {
+  constructor(plan: FoldPlan, job: Job | undefined) {
     const { operation, byteLength } = plan;
     this.#othersBytes = plan.othersBytes;
     this.#several =
-      operation === "one" ? new OperationFold({ ...plan, operation: "or" }, pool) : undefined;
+      operation === "one" ? new OperationFold({ ...plan, operation: "or" }, job) : undefined;
     this.#operation = operation;
     this.#byteLength = byteLength;
-    this.#pool = pool;
-    this.#pieceBytes = pool === undefined ? byteLength : SLAB_BYTES;
+    this.#job = job;
+    this.#pieceBytes = job === undefined ? byteLength : SLAB_BYTES;
   }
 
-  take(source: Buffer, at: number): boolean {
+  take(source: Buffer, at: number): void {
     const isFirst = at === this.#begun;
     for (let from = 0; from < source.length; ) {
       const start = (at + from) % this.#pieceBytes;
@@ -98,7 +102,6 @@ class OperationFold implements Fold {
     }
     if (isFirst) this.#begun += source.length;
     this.#othersBytes -= source.length;
-    return true;
   }
 
   #combine(result: Buffer, at: number, source: Buffer, isFirst: boolean): void {
@@ -116,9 +119,9 @@ class OperationFold implements Fold {
 
   #nextPiece(): Buffer {
     const length = Math.min(this.#pieceBytes, this.#missingBytes);
-    if (this.#pool === undefined) return Buffer.alloc(length);
-    const slab = this.#pool.take();
-    this.#slabs.push(slab);
+    if (this.#job === undefined) return Buffer.alloc(length);
+    const slab = this.#job.parts.account.slabs.take();
+    this.#job.slabs.push(slab);
     return slab.subarray(0, length).fill(0);
   }
 
@@ -132,19 +135,9 @@ class OperationFold implements Fold {
     while (this.#missingBytes > 0) this.#pieces.push(zeros!.subarray(0, this.#missingBytes));
     return this.#pieces;
   }
-
-  /** Hands the slabs over to the caller: it has to return them to the pool. */
-  giveAway(): Buffer[] {
-    return [...this.#slabs.splice(0), ...(this.#several?.giveAway() ?? [])];
-  }
-
-  discard(): void {
-    this.#pool?.giveAll(this.#slabs);
-    this.#several?.discard();
-  }
 }
 
-function bitop(context: CommandContext): void {
+function* bitop(context: CommandContext): Steps {
   const { request, reply, store } = context;
   const operation = OPERATIONS.find((name) => isWord(request, 1, name));
   if (operation === undefined) {
@@ -170,7 +163,7 @@ function bitop(context: CommandContext): void {
     longest = Math.max(longest, length);
     lengths.set(request.latin1(index), length);
   }
-  const result = longest === 0 ? undefined : combined(context, operation, lengths, longest);
+  const result = longest === 0 ? undefined : yield* combined(context, operation, lengths, longest);
   selectKey(context, 2);
   if (result === undefined) store.remove();
   else store.strings.putPieces(result, 0);
@@ -191,7 +184,10 @@ function sourcesOf({ request }: CommandContext, operation: Operation): string[] 
       operation === "xor" ? times.get(name) === 1 : operation === "one" && times.has(name);
     times.set(name, isTwice ? 2 : 1);
   }
-  return [...times].flatMap(([name, count]) => new Array<string>(count).fill(name)).concat(last);
+  return [
+    ...counted(times).flatMap(([name, count]) => new Array<string>(count).fill(name)),
+    ...last,
+  ];
 }
 
 /** Returns the offset from which the result has only zeros. `lengths` are in the order of sourcesOf(). */
@@ -200,37 +196,31 @@ function endOfBits(operation: Operation, lengths: readonly number[], longest: nu
   return operation === "diff" || operation === "andor" ? lengths.at(-1)! : longest;
 }
 
-function combined(
+function* combined(
   context: CommandContext,
   operation: Operation,
   lengthsByKey: ReadonlyMap<string, number>,
   longest: number,
-): readonly Buffer[] {
-  const { store, client } = context;
+): Steps<readonly Buffer[]> {
   const names = sourcesOf(context, operation);
-  const lengths = names.map((name) => lengthsByKey.get(name)!);
-  // A fold would read a key that has expired and is not removed yet.
-  const keys = names.filter((_, at) => lengths[at]! > 0).map((name) => Buffer.from(name, "latin1"));
+  const lengths = Array.from(counted(names), (name) => lengthsByKey.get(name)!);
+  const sources = Array.from(counted(names), (name) => Buffer.from(name, "latin1"));
   const to = endOfBits(operation, lengths, longest);
   const others = isAgainstOthers(operation) ? lengths.slice(0, -1) : [];
   const othersBytes = others.reduce((sum, length) => sum + Math.min(length, to), 0);
   const plan = { operation, byteLength: longest, othersBytes };
-  if (lengths.reduce((sum, length) => sum + length) > SYNC_BYTES_MAX) {
-    admitWork(context, (operation === "one" ? 2 : 1) * longest + SYNC_BYTES_MAX);
-    let isOfThisRun = false;
-    const fold = store.strings.fold(keys, { from: 0, to }, () => {
-      isOfThisRun = true;
-      return new OperationFold(plan, store.account.slabs);
-    });
-    client.work.own(fold.giveAway(), !isOfThisRun);
+  const isLong = longest > SYNC_BYTES_MAX;
+  const bytes = lengths.reduce((sum, length) => sum + length);
+  if (bytes > SYNC_BYTES_MAX) admitWork(context, (operation === "one" ? 2 : 1) * longest);
+  function* steps(job: Job): Steps<readonly Buffer[]> {
+    const fold = new OperationFold(plan, isLong ? job : undefined);
+    for (const [index, key] of sources.entries()) {
+      const range = { from: 0, to: Math.min(to, lengths[index]!) };
+      yield* readString(job, key, range, (slice, at) => fold.take(slice, at));
+    }
     return fold.result;
   }
-  const fold = new OperationFold(plan);
-  for (const key of keys) {
-    store.select(key, 0, key.length);
-    if (store.find()) fold.take(store.strings.copy().subarray(0, to), 0);
-  }
-  return fold.result;
+  return yield* jobSteps(context, { sources, size: sizeOfBytes(bytes), steps }, bytes);
 }
 
 export const BIT_OPERATION_HANDLERS: Handlers = { bitop };

@@ -15,10 +15,12 @@ import {
   selectKey,
 } from "../../execution/arguments.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
-import { admitWork } from "../../execution/working-memory.ts";
 import type { Request } from "../../resp/request.ts";
+import type { Job, Steps } from "../../store/jobs/job.ts";
+import { sizeOfBytes } from "../../store/jobs/jobs.ts";
+import { readString } from "../../store/jobs/string-reads.ts";
 import type { Store } from "../../store/store.ts";
-import { type Fold, SYNC_BYTES_MAX } from "../../store/types/strings/values.ts";
+import { jobSteps, keyAt } from "../shared/long-replies.ts";
 import { findForRead } from "../shared/lookups.ts";
 import { tooLong } from "../shared/string-length.ts";
 
@@ -120,21 +122,15 @@ function isBitsAt(request: Request, index: number): boolean | undefined {
   return isWord(request, index, "byte") ? false : undefined;
 }
 
-/** Passes the bytes of a range of the found value to a fold. The value's key is argument 1. */
-function foldFound<T extends Fold>(context: CommandContext, range: BitRange, begin: () => T): T {
-  const { store, request } = context;
-  const { from, to } = range;
-  if (to - from > SYNC_BYTES_MAX) {
-    // The commands of a transaction run one after the other, so only one of them needs this memory at a time.
-    if (context.client.transaction === undefined) admitWork(context, SYNC_BYTES_MAX);
-    const key = Buffer.from(request.bytes.subarray(request.starts[1]!, request.ends[1]!));
-    return store.strings.fold([key], { from, to }, begin);
-  }
-  const fold = begin();
-  const bytes = Buffer.allocUnsafeSlow(to - from);
-  store.strings.read(from, to, bytes, 0);
-  fold.take(bytes, from);
-  return fold;
+/** Runs a job on a range of the value whose key is argument 1. */
+function readRange(
+  context: CommandContext,
+  { from, to }: BitRange,
+  read: (job: Job, key: Buffer) => Steps<number>,
+): Steps<number> {
+  const key = keyAt(context, 1);
+  const steps = (job: Job) => read(job, key);
+  return jobSteps(context, { sources: [key], size: sizeOfBytes(to - from), steps });
 }
 
 /** Returns the number of set bits. */
@@ -155,21 +151,15 @@ export function countBits(bytes: Buffer): number {
   return count;
 }
 
-class CountFold implements Fold {
-  readonly #range: BitRange;
-  count = 0;
-
-  constructor(range: BitRange) {
-    this.#range = range;
-  }
-
-  take(bytes: Buffer, at: number): boolean {
-    const { from, to, firstMask, lastMask } = this.#range;
-    this.count += countBits(bytes);
-    if (at === from) this.count -= BIT_COUNTS[bytes[0]! & firstMask]!;
-    if (at + bytes.length === to) this.count -= BIT_COUNTS[bytes.at(-1)! & lastMask]!;
-    return true;
-  }
+function* countInRange(job: Job, key: Buffer, range: BitRange): Steps<number> {
+  const { from, to, firstMask, lastMask } = range;
+  let count = 0;
+  yield* readString(job, key, range, (bytes, at) => {
+    count += countBits(bytes);
+    if (at === from) count -= BIT_COUNTS[bytes[0]! & firstMask]!;
+    if (at + bytes.length === to) count -= BIT_COUNTS[bytes.at(-1)! & lastMask]!;
+  });
+  return count;
 }
 
 /** The range that a request names. */
@@ -205,7 +195,7 @@ function findWithRange(
   return range;
 }
 
-function bitcount(context: CommandContext): void {
+function* bitcount(context: CommandContext): Steps {
   if (!selectKey(context, 1)) return;
   const { store, request, reply } = context;
   const named = findWithRange(context, countedRange(context));
@@ -215,35 +205,28 @@ function bitcount(context: CommandContext): void {
   }
   const range = bitRange(named, store.strings.length);
   if (range.from === range.to) reply.integer(0);
-  else reply.integer(foldFound(context, range, () => new CountFold(range)).count);
+  else reply.integer(yield* readRange(context, range, (job, key) => countInRange(job, key, range)));
 }
 
-class PositionFold implements Fold {
-  readonly #range: BitRange;
-  readonly #bit: number;
-  /** Position of the first bit found; −1: none. */
-  position = -1;
-
-  constructor(range: BitRange, bit: number) {
-    this.#range = range;
-    this.#bit = bit;
-  }
-
-  take(bytes: Buffer, at: number): boolean {
-    const { from, to, firstMask, lastMask } = this.#range;
-    // To find a 0, the search inverts each byte and looks for a 1.
-    const flip = this.#bit === 1 ? 0 : 0xff;
+/** Returns the position of the first such bit, or −1. */
+function* findInRange(job: Job, key: Buffer, range: BitRange, bit: number): Steps<number> {
+  const { from, to, firstMask, lastMask } = range;
+  // To find a 0, the search inverts each byte and looks for a 1.
+  const flip = bit === 1 ? 0 : 0xff;
+  let position = -1;
+  yield* readString(job, key, range, (bytes, at) => {
     for (let i = 0; i < bytes.length; i++) {
       let byte = bytes[i]! ^ flip;
       if (byte === 0) continue;
       if (at + i === from) byte &= ~firstMask;
       if (at + i === to - 1) byte &= ~lastMask;
       if (byte === 0) continue;
-      this.position = (at + i) * 8 + Math.clz32(byte) - 24;
+      position = (at + i) * 8 + Math.clz32(byte) - 24;
       return false;
     }
     return true;
-  }
+  });
+  return position;
 }
 
 /** Reads the range of BITPOS, or returns the error. */
@@ -258,7 +241,7 @@ function searchedRange(request: Request): RangeArguments | string {
   return Number.isNaN(last) ? NOT_AN_INTEGER : { first, last, isBits };
 }
 
-function bitpos(context: CommandContext): void {
+function* bitpos(context: CommandContext): Steps {
   const { store, request, reply } = context;
   const bit = integerArgument(request, 2);
   if (bit !== 0 && bit !== 1) {
@@ -269,16 +252,18 @@ function bitpos(context: CommandContext): void {
   const named = findWithRange(context, searchedRange(request));
   // Redis treats a missing key as endless zeros.
   if (named === undefined) reply.integer(bit === 1 ? -1 : 0);
-  else replyPosition(context, bitRange(named, store.strings.length), bit);
+  else yield* replyPosition(context, bitRange(named, store.strings.length), bit);
 }
 
-function replyPosition(context: CommandContext, range: BitRange, bit: number): void {
+function* replyPosition(context: CommandContext, range: BitRange, bit: number): Steps {
   const { request, reply } = context;
   if (range.from === range.to) {
     reply.integer(-1);
     return;
   }
-  const { position } = foldFound(context, range, () => new PositionFold(range, bit));
+  const position = yield* readRange(context, range, (job, key) =>
+    findInRange(job, key, range, bit),
+  );
   // If the request gives no end, Redis treats the value as followed by zeros.
   const isOpen = bit === 0 && request.count < 5;
   reply.integer(position < 0 && isOpen ? range.to * 8 : position);

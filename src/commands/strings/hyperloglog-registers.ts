@@ -15,6 +15,7 @@
  *   1vvvvvxx            VAL    x + 1 registers of v + 1
  */
 
+import { countBytes, countWork } from "../../base/progress.ts";
 import { INT64_MIN } from "../../base/text/integer.ts";
 
 const REGISTER_COUNT = 1 << 14;
@@ -46,6 +47,7 @@ const hashOf = (bytes: Buffer): bigint => {
   let hash = SEED ^ wrap(BigInt(bytes.length) * MULTIPLIER);
   const wordsEnd = bytes.length & ~7;
   for (let at = 0; at < wordsEnd; at += 8) {
+    countWork(1);
     let word = wrap(bytes.readBigUInt64LE(at) * MULTIPLIER);
     word = wrap((word ^ (word >> SHIFT)) * MULTIPLIER);
     hash = wrap((hash ^ word) * MULTIPLIER);
@@ -141,6 +143,7 @@ export class HyperLogLog {
 
   /** Raises a register to `value` if it is lower. Returns as add(). */
   raise(index: number, value: number): boolean | undefined {
+    countBytes(this.isDense ? 0 : this.bytes.length);
     if (!this.isDense) {
       const isChanged = this.#raiseSparse(index, value);
       if (isChanged !== "too large") return isChanged;
@@ -215,23 +218,39 @@ export class HyperLogLog {
 
   /** Returns all registers, or undefined if the value is damaged. */
   registers(): Uint8Array | undefined {
-    const { bytes } = this;
     const registers = new Uint8Array(REGISTER_COUNT);
-    if (this.isDense) {
-      for (let index = 0; index < REGISTER_COUNT; index++) registers[index] = denseAt(bytes, index);
-      return registers;
-    }
-    let index = 0;
-    for (let at = HEADER_BYTES; at < bytes.length; at += lengthAt(bytes, at)) {
-      const opcode = bytes[at]!;
-      const run = runAt(bytes, at);
-      if (index + run > REGISTER_COUNT) return undefined;
-      if (isValue(opcode)) registers.fill(valueIn(opcode), index, index + run);
-      index += run;
-    }
-    return index === REGISTER_COUNT ? registers : undefined;
+    return this.mergeInto(registers) ? registers : undefined;
+  }
+
+  /** Raises `registers` to those of this value. Returns false if it is damaged. */
+  mergeInto(registers: Uint8Array): boolean {
+    return (this.isDense ? mergeDense : mergeSparse)(this.bytes, registers);
   }
 }
+
+/** Three bytes hold four registers. */
+const mergeDense = (bytes: Buffer, registers: Uint8Array): boolean => {
+  for (let at = HEADER_BYTES, index = 0; index < REGISTER_COUNT; at += 3) {
+    const word = bytes[at]! | (bytes[at + 1]! << 8) | (bytes[at + 2]! << 16);
+    for (let shift = 0; shift < 24; shift += 6, index++)
+      registers[index] = Math.max(registers[index]!, (word >> shift) & 0x3f);
+  }
+  return true;
+};
+
+const mergeSparse = (bytes: Buffer, registers: Uint8Array): boolean => {
+  let end = 0;
+  for (let at = HEADER_BYTES; at < bytes.length; at += lengthAt(bytes, at)) {
+    const opcode = bytes[at]!;
+    const start = end;
+    end += runAt(bytes, at);
+    if (end > REGISTER_COUNT) return false;
+    if (!isValue(opcode)) continue;
+    for (let index = start; index < end; index++)
+      registers[index] = Math.max(registers[index]!, valueIn(opcode));
+  }
+  return end === REGISTER_COUNT;
+};
 
 const denseAt = (bytes: Buffer, index: number): number => {
   const bit = index * 6;

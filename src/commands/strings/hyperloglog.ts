@@ -2,12 +2,14 @@
 
 import { CommandError } from "../../base/reply-errors.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
+import type { Steps } from "../../store/jobs/job.ts";
 import { collectionKeysFit, reselect, selectCollection } from "../shared/collection-arguments.ts";
 import { estimateOf, HyperLogLog } from "./hyperloglog-registers.ts";
 
 const NOT_ONE = new CommandError("WRONGTYPE Key is not a valid HyperLogLog string value.");
 const DAMAGED = new CommandError("INVALIDOBJ Corrupted HLL object detected");
 const SPARSE_BYTES_MAX = 3000;
+const STEP_KEYS = 16;
 
 /** Returns the selected key's value, or undefined if the key does not exist. */
 const currentValue = ({ store }: CommandContext): HyperLogLog | undefined => {
@@ -45,28 +47,28 @@ const pfadd = (context: CommandContext): void => {
   reply.integer(isChanged ? 1 : 0);
 };
 
-/** Returns the maximum of each register over the keys at arguments [first, end). */
-const mergedRegisters = (context: CommandContext, first: number, end: number) => {
+/** Returns the maximum of each register over all keys of the request. */
+function* mergedRegisters(
+  context: CommandContext,
+): Steps<{ merged: Uint8Array; isDense: boolean }> {
   const merged = new Uint8Array(1 << 14);
   let isDense = false;
-  for (let index = first; index < end; index++) {
+  for (let index = 1; index < context.request.count; index++) {
+    if (index % STEP_KEYS === 0) yield;
     reselect(context, index);
     const value = currentValue(context);
     if (value === undefined) continue;
     isDense ||= value.isDense;
-    const registers = value.registers();
-    if (registers === undefined) throw DAMAGED;
-    for (let at = 0; at < registers.length; at++)
-      if (registers[at]! > merged[at]!) merged[at] = registers[at]!;
+    if (!value.mergeInto(merged)) throw DAMAGED;
   }
   return { merged, isDense };
-};
+}
 
-const pfcount = (context: CommandContext): void => {
+function* pfcount(context: CommandContext): Steps {
   const { request, reply } = context;
   if (!collectionKeysFit(context, 1, request.count)) return;
   if (request.count > 2) {
-    reply.bigInteger(estimateOf(mergedRegisters(context, 1, request.count).merged));
+    reply.bigInteger(estimateOf((yield* mergedRegisters(context)).merged));
     return;
   }
   reselect(context, 1);
@@ -80,12 +82,12 @@ const pfcount = (context: CommandContext): void => {
   // Redis stores the estimate in the value. dkv does not: PFCOUNT is a read, and writes nothing.
   const estimate = value.cached ?? estimateOf(registers!);
   reply.bigInteger(estimate);
-};
+}
 
-const pfmerge = (context: CommandContext): void => {
+function* pfmerge(context: CommandContext): Steps {
   const { store, request, reply } = context;
   if (!collectionKeysFit(context, 1, request.count)) return;
-  const { merged, isDense } = mergedRegisters(context, 1, request.count);
+  const { merged, isDense } = yield* mergedRegisters(context);
   reselect(context, 1);
   const old = currentValue(context);
   const expiry = old === undefined ? 0 : store.found.expiry;
@@ -96,6 +98,6 @@ const pfmerge = (context: CommandContext): void => {
   value.cached = undefined;
   save(context, value, expiry);
   reply.ok();
-};
+}
 
 export const HYPERLOGLOG_HANDLERS: Handlers = { pfadd, pfcount, pfmerge };

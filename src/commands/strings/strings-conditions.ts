@@ -9,8 +9,11 @@ import { isWord, selectKey } from "../../execution/arguments.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import { admitWork } from "../../execution/working-memory.ts";
 import type { Request } from "../../resp/request.ts";
-import { type Fold, SYNC_BYTES_MAX } from "../../store/types/strings/values.ts";
-import { keyAt } from "../shared/long-replies.ts";
+import { atOnce, type Job, type Steps } from "../../store/jobs/job.ts";
+import { sizeOfBytes } from "../../store/jobs/jobs.ts";
+import { wholeString } from "../../store/jobs/string-reads.ts";
+import { SYNC_BYTES_MAX } from "../../store/types/strings/values.ts";
+import { jobSteps, keyAt } from "../shared/long-replies.ts";
 import { findForRead } from "../shared/lookups.ts";
 
 const DIGEST_DIGITS = 16;
@@ -40,23 +43,6 @@ export const conditionAt = (request: Request, index: number): ValueCondition | u
 const digestOf = (bytes: Uint8Array): string =>
   Bun.hash.xxHash3(bytes).toString(16).padStart(DIGEST_DIGITS, "0");
 
-/** Collects a large value, since the runtime's XXH3 takes its input in one piece. */
-class DigestFold implements Fold {
-  readonly #bytes: Buffer;
-  digest = "";
-
-  constructor(length: number) {
-    this.#bytes = Buffer.allocUnsafeSlow(length);
-  }
-
-  take(slice: Buffer, at: number): boolean {
-    if (at + slice.copy(this.#bytes, at) < this.#bytes.length) return true;
-    this.digest = digestOf(this.#bytes);
-    freeBuffer(this.#bytes);
-    return false;
-  }
-}
-
 /** Returns the digest of the found value, whose key is argument 1. */
 function digestOfFound(context: CommandContext): string {
   const { server, store, client } = context;
@@ -67,8 +53,15 @@ function digestOfFound(context: CommandContext): string {
   const held = client.transaction === undefined ? 0 : client.work.heldBytes;
   const missing = Math.min(length + SYNC_BYTES_MAX, server.account.portionBytes) - held;
   if (missing > 0) admitWork(context, missing);
-  return strings.fold([keyAt(context, 1)], { from: 0, to: length }, () => new DigestFold(length))
-    .digest;
+  const key = keyAt(context, 1);
+  function* steps(job: Job): Steps<string> {
+    // The runtime's XXH3 takes its input in one piece.
+    const whole = yield* wholeString(job, key, length);
+    const digest = digestOf(whole);
+    freeBuffer(whole);
+    return digest;
+  }
+  return atOnce(jobSteps(context, { sources: [key], size: sizeOfBytes(length), steps }));
 }
 
 /** REQUIRES: both lists have the same number of bytes. */

@@ -13,6 +13,7 @@
  */
 
 import { freeBuffer } from "../../base/memory/slab-pool.ts";
+import { countWork } from "../../base/progress.ts";
 import { CommandError } from "../../base/reply-errors.ts";
 import {
   integerArgument,
@@ -24,7 +25,10 @@ import {
 } from "../../execution/arguments.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import { admitWork } from "../../execution/working-memory.ts";
-import { type Fold, SYNC_BYTES_MAX } from "../../store/types/strings/values.ts";
+import type { Job, Steps } from "../../store/jobs/job.ts";
+import { LONG_ELEMENTS } from "../../store/jobs/jobs.ts";
+import { wholeString } from "../../store/jobs/string-reads.ts";
+import { jobSteps, keyAt } from "../shared/long-replies.ts";
 import { findAnyForRead } from "../shared/lookups.ts";
 
 const BOTH_FORMS = "ERR If you want both the length and indexes, please just use IDX.";
@@ -33,7 +37,7 @@ const TABLE_TOO_LARGE =
 const REDIS_CELL_BYTES = 4;
 /** A larger table is filled over several turns, in steps. */
 const AT_ONCE_CELLS_MAX = 1 << 21;
-const STEP_CELLS = 1 << 17;
+const STEP_CELLS = 1 << 16;
 const NOT_STRINGS = new CommandError("ERR The specified keys must contain string values");
 const NO_BYTES = Buffer.alloc(0);
 
@@ -161,6 +165,7 @@ class LcsTable {
       count = 0;
     };
     while (i > 0 && j > 0) {
+      countWork(1);
       if (this.a[i - 1] === this.b[j - 1]) {
         count++;
         i--;
@@ -185,31 +190,6 @@ class LcsTable {
 
 const NOTHING_IN_COMMON = new LcsTable(NO_BYTES, NO_BYTES, true);
 
-/** Copies a value into one buffer. */
-class CopyFold implements Fold {
-  readonly bytes: Buffer;
-
-  constructor(byteLength: number) {
-    this.bytes = Buffer.allocUnsafeSlow(byteLength);
-  }
-
-  take(slice: Buffer, at: number): boolean {
-    slice.copy(this.bytes, at);
-    return true;
-  }
-}
-
-/** Returns a copy of the value at argument `index`; empty if the key does not exist. */
-function copyOf(context: CommandContext, index: number): Buffer {
-  const { store, request } = context;
-  selectKey(context, index);
-  if (!store.find()) return NO_BYTES;
-  const length = store.strings.length;
-  if (length <= SYNC_BYTES_MAX) return store.strings.copy();
-  const key = Buffer.from(request.latin1(index), "latin1");
-  return store.strings.fold([key], { from: 0, to: length }, () => new CopyFold(length)).bytes;
-}
-
 function valueLengthOf(context: CommandContext, index: number): number {
   selectKey(context, index);
   if (!findAnyForRead(context)) return 0;
@@ -217,7 +197,7 @@ function valueLengthOf(context: CommandContext, index: number): number {
   return context.store.strings.length;
 }
 
-function lcs(context: CommandContext): void {
+function* lcs(context: CommandContext): Steps {
   const { reply, server, client } = context;
   if (!keysFit(context, 1, 3, 1)) return;
   const lengths = [valueLengthOf(context, 1), valueLengthOf(context, 2)] as const;
@@ -231,7 +211,7 @@ function lcs(context: CommandContext): void {
     reply.error(TABLE_TOO_LARGE);
     return;
   }
-  const table = lengths.includes(0) ? NOTHING_IN_COMMON : tableOf(context, options, lengths);
+  const table = lengths.includes(0) ? NOTHING_IN_COMMON : yield* tableOf(context, options, lengths);
   if (options.wantsLength) reply.integer(table.length);
   else if (options.wantsRanges) replyRanges(context, table, options);
   else replySubsequence(context, table);
@@ -239,31 +219,22 @@ function lcs(context: CommandContext): void {
   if (client.transaction === undefined) table.free();
 }
 
-/** Returns the filled table of both keys. In a transaction it is filled in one go, so that no other command runs in between. */
+/** Returns the filled table of both keys. */
 function tableOf(
   context: CommandContext,
   { wantsLength }: LcsOptions,
   [aLength, bLength]: readonly [number, number],
-): LcsTable {
-  const { store, client } = context;
+): Steps<LcsTable> {
   const isLong = (aLength + 1) * (bLength + 1) > AT_ONCE_CELLS_MAX;
-  // A value long enough to be copied over several turns always makes a long table, so this covers the copies, too.
   if (isLong) admitWork(context, LcsTable.memoryBytes(aLength, bLength, wantsLength));
-  const a = copyOf(context, 1);
-  const b = copyOf(context, 2);
-  if (!isLong || client.transaction !== undefined) {
-    const table = new LcsTable(a, b, wantsLength);
-    table.fill(Number.POSITIVE_INFINITY);
+  const sources = [keyAt(context, 1), keyAt(context, 2)] as const;
+  function* steps(job: Job): Steps<LcsTable> {
+    const a = yield* wholeString(job, sources[0], aLength);
+    const table = new LcsTable(a, yield* wholeString(job, sources[1], bLength), wantsLength);
+    for (table.fill(STEP_CELLS); !table.isFull; table.fill(STEP_CELLS)) yield;
     return table;
   }
-  return store.prepare(async () => {
-    const table = new LcsTable(a, b, wantsLength);
-    while (!table.isFull) {
-      table.fill(STEP_CELLS);
-      if (store.shouldYield()) await store.nextTurn();
-    }
-    return table;
-  });
+  return jobSteps(context, { sources, size: isLong ? LONG_ELEMENTS : 0, steps });
 }
 
 function replySubsequence({ reply }: CommandContext, table: LcsTable): void {

@@ -10,6 +10,7 @@
 
 import { createHash } from "node:crypto";
 import { lowerCase } from "../../base/bytes/byte-text.ts";
+import { countWork } from "../../base/progress.ts";
 import { splitByteWords } from "../../config/quoting.ts";
 import { BAD_SYNTAX, CommandRights, RuleError, SPACE_OR_NUL } from "./command-rights.ts";
 
@@ -210,6 +211,7 @@ export function applyRules(rules: UserRules, words: readonly string[]): UserRule
   }
   if (open >= 0) throw new BadRule(words[open]!, "Unmatched parenthesis in acl selector", true);
   for (const rule of merged) {
+    countWork(1);
     try {
       rules.apply(rule);
     } catch (error) {

@@ -5,6 +5,7 @@
  */
 import { timingSafeEqual } from "node:crypto";
 import { lowerCase } from "../../base/bytes/byte-text.ts";
+import { countWork } from "../../base/progress.ts";
 import { Glob } from "../../base/text/glob.ts";
 import type { Request } from "../../resp/request.ts";
 import type { TopicKind } from "../pubsub/topics.ts";
@@ -63,6 +64,7 @@ class Pattern {
   readonly #glob: Glob | undefined;
 
   constructor(text: string, rights: number) {
+    countWork(1);
     const head = /^[^*?[\\]*/.exec(text)![0];
     this.rights = rights;
     this.#head = Buffer.from(head, "latin1");
@@ -97,6 +99,7 @@ const isMatched = (
   const start = request.starts[index]!;
   const end = request.ends[index]!;
   for (let i = 0; i < patterns.length; i++) {
+    countWork(1);
     const pattern = patterns[i]!;
     if ((pattern.rights & rights) === rights && pattern.matches(request.bytes, start, end))
       return true;

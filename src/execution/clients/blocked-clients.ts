@@ -14,6 +14,7 @@
  */
 
 import type { Clock, Timer } from "../../base/clock.ts";
+import { counted, countWork } from "../../base/progress.ts";
 import { databaseOfQualified, keyOfQualified, qualifiedKey } from "../../base/slots/database.ts";
 import type { Client, UnblockOutcome } from "../client.ts";
 import type { Statistics } from "../statistics/statistics.ts";
@@ -35,6 +36,15 @@ export interface WaitTerms {
 export function deadlineAfter(clock: Clock, timeoutMs: number): number {
   const isTimed = timeoutMs > 0 && timeoutMs < TIMER_MS_MAX;
   return isTimed ? clock.monotonicMs() + timeoutMs : Number.POSITIVE_INFINITY;
+}
+
+function namesOf(database: number, keys: readonly string[]): Set<string> {
+  const names = new Set<string>();
+  for (const key of keys) {
+    countWork(1);
+    names.add(qualifiedKey(database, key));
+  }
+  return names;
 }
 
 interface Place {
@@ -132,7 +142,7 @@ export class BlockedClients {
     const deadlineMs = deadlineAfter(this.#clock, timeoutMs);
     const wait: Wait = {
       client,
-      keys: new Set(missing.keys.map((key) => qualifiedKey(client.database, key))),
+      keys: namesOf(client.database, missing.keys),
       deadlineMs,
       resolved,
       timer: Number.isFinite(deadlineMs)
@@ -169,7 +179,7 @@ export class BlockedClients {
   ): StandIn {
     const standIn: StandIn = {
       client: undefined,
-      keys: new Set(keys.map((key) => qualifiedKey(database, key))),
+      keys: namesOf(database, keys),
       passesOn,
       group,
       isAwake: false,
@@ -222,6 +232,7 @@ export class BlockedClients {
   }
 
   #touchName(key: string): void {
+    countWork(1);
     const queue = this.#queues.get(key);
     if (queue === undefined) return;
     queue.lastWrite = ++this.#writes;
@@ -241,6 +252,7 @@ export class BlockedClients {
   serve(run: (client: Client) => Promise<void> | undefined): void {
     // What a command writes meanwhile comes last.
     for (const key of this.#written) {
+      countWork(1);
       this.#written.delete(key);
       const queue = this.#queues.get(key);
       if (queue !== undefined) this.#serveQueue(queue, key, run);
@@ -338,10 +350,11 @@ export class BlockedClients {
   #sleep(wait: Place): void {
     wait.isAwake = false;
     this.#awake--;
-    for (const key of wait.keys) if (this.#queues.has(key)) this.#note(key);
+    for (const key of counted(wait.keys)) if (this.#queues.has(key)) this.#note(key);
   }
 
   #note(key: string): void {
+    countWork(1);
     this.#written.add(key);
     this.isDue = true;
   }
@@ -356,6 +369,7 @@ export class BlockedClients {
 
   #enqueue(wait: Wait | StandIn): void {
     for (const key of wait.keys) {
+      countWork(1);
       const queue = this.#queues.get(key) ?? new Queue();
       this.#queues.set(key, queue.add(wait));
     }
@@ -364,6 +378,7 @@ export class BlockedClients {
   #dequeue(wait: Wait | StandIn): void {
     wait.retry?.cancel();
     for (const key of wait.keys) {
+      countWork(1);
       const queue = this.#queues.get(key)!;
       queue.delete(wait);
       if (queue.size === 0) this.#queues.delete(key);
@@ -402,6 +417,7 @@ export class BlockedClients {
   /** Clients that had to wait for this one go on at once: no other command may come that would serve them. */
   #wakeNext(keys: ReadonlySet<string>): void {
     for (const key of keys) {
+      countWork(1);
       for (const next of this.#queues.get(key) ?? []) {
         this.#wake(next);
         if (next.client !== undefined || next.isWrite) break;

@@ -8,6 +8,7 @@ import { copyBytes } from "../../base/bytes/bytes.ts";
 import { releasePages } from "../../base/memory/memory-pages.ts";
 import { notePassing } from "../../base/memory/passing-buffer.ts";
 import { freeBuffer } from "../../base/memory/slab-pool.ts";
+import { countWork } from "../../base/progress.ts";
 import { Request } from "../../resp/request.ts";
 
 const FIRST_REQUESTS = 64;
@@ -60,6 +61,7 @@ export class QueuedRequests {
 
   /** Returns request `index`. If it is packed, `target` or a new object shows it. */
   at(index: number, target?: Request): Request {
+    countWork(1);
     const entry = this.#entries[index]!;
     if (typeof entry !== "number") return entry;
     const request = target ?? new Request();

@@ -1,4 +1,6 @@
 /** Keys under WATCH. After a write of such a key, EXEC answers nil to every client that watches it. */
+
+import { countWork } from "../../base/progress.ts";
 import { databaseOfQualified, keyOfQualified, qualifiedKey } from "../../base/slots/database.ts";
 import type { Store } from "../../store/store.ts";
 import type { Client } from "../client.ts";
@@ -23,6 +25,7 @@ export class WatchedKeys {
   }
 
   add(key: string, client: Client): void {
+    countWork(1);
     if (client.watchedKeys.has(key)) return;
     this.#bytes.set(client, this.bytesOf(client) + key.length + WATCH_BYTES);
     let clients = this.#clients.get(key);
@@ -38,6 +41,7 @@ export class WatchedKeys {
   removeAll(client: Client): void {
     this.#bytes.delete(client);
     for (const key of client.watchedKeys) {
+      countWork(1);
       const clients = this.#clients.get(key);
       clients?.delete(client);
       if (clients?.size === 0) this.#clients.delete(key);
@@ -64,6 +68,7 @@ export class WatchedKeys {
   /** Breaks the watches of keys whose slot is not served here, since this node does not see writes at other nodes. */
   breakElsewhere(isHere: (key: string) => boolean): void {
     for (const [key, clients] of this.#clients) {
+      countWork(1);
       if (isHere(key)) continue;
       for (const client of clients) client.isWatchBroken = true;
     }

@@ -32,7 +32,8 @@ import { ElementsMissing } from "../clients/elements-missing.ts";
 import { feedMonitors } from "../clients/monitor.ts";
 import { followWrites, unwatchAll } from "../clients/watched-keys.ts";
 import { FEW_ARGUMENTS_MAX, isDivided } from "../command-parts.ts";
-import { type Executor, TAKES_LONG } from "../executor.ts";
+import { TAKES_LONG } from "../command-steps.ts";
+import type { Executor } from "../executor.ts";
 import { refusalWhenFed } from "../following.ts";
 import { refusalWhenFull } from "../full-server.ts";
 import type { Handler, RunningClient, ServerContext } from "../handler.ts";
@@ -141,6 +142,8 @@ export class Dispatcher {
   #execute(client: RunningClient): Promise<void> | undefined {
     const long = this.#server.scripts.longOf(client);
     this.effect = "none";
+    if (long !== undefined && this.#missesQuorum(client, long))
+      return this.#awaitQuorum(client, long);
     // Before all checks: they were made when the unit began, and its commands may have changed their result.
     if (long !== undefined && this.#isAnswerDue(client, long))
       return this.#run(client, client.lastCommand!, long);
@@ -231,6 +234,20 @@ export class Dispatcher {
     client.heldSinceMs = 0;
     client.work.abandon();
     client.reply.raw(DEFERRED_REPLY);
+  }
+
+  #missesQuorum(client: RunningClient, long: LongWork): boolean {
+    if (!long.isComplete || long.isRevoked || this.#authority?.isQuorumSilent !== true)
+      return false;
+    return this.#effectOf(client, client.lastCommand!) === "write";
+  }
+
+  /** The unit stays open. Its own last step may have kept the quorum from being heard, and would do so in each further run. */
+  #awaitQuorum(client: RunningClient, long: LongWork): Promise<void> | undefined {
+    const held = this.#authority!.admit(client) ?? this.#store.nextTurn();
+    if (typeof held !== "string") return held;
+    long.takeBack();
+    return this.#reject(client, client.lastCommand!, held);
   }
 
   /** Returns true if the client's long command is over. Takes it back instead if this node may no longer write. */

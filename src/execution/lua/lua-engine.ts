@@ -9,6 +9,7 @@
  * Hot: run and reply.
  */
 import type { Clock } from "../../base/clock.ts";
+import { showProgress } from "../../base/progress.ts";
 import type { ReplyWriter } from "../../resp/reply-writer.ts";
 import type { Request } from "../../resp/request.ts";
 import type { LuaRandom } from "./libraries/random.ts";
@@ -309,6 +310,7 @@ export class LuaEngine {
   }
 
   #tick(): number {
+    showProgress();
     const lua = this.#lua;
     const thread = lua.word(Cell.THREAD);
     lua.setWord(Cell.IS_TICK_DUE, lua.word(Cell.IS_IN_HOST));

@@ -1,13 +1,4 @@
-/**
- * Reads and makes Lua's values where they lie, in the memory of the WebAssembly instance. A value, a string and a table are each
- * given by address. Text has one character per byte.
- *
- * Only collect() runs the collector. So new objects need no anchor and no barrier until the host's function returns. A table
- * from before needs touch() when it is written.
- *
- * Hot: used for each argument and each reply of a script.
- */
-import { copyBytes } from "../../base/bytes/bytes.ts";
+import { copyCounted, countBytes, countWork } from "../../base/progress.ts";
 import {
   Cell,
   HEAP_END,
@@ -138,6 +129,7 @@ export class LuaMemory {
 
   /** Makes a string of bytes that lie in Lua's memory. */
   setString(value: number, start: number, length: number): void {
+    countBytes(length);
     this.set(value, LuaType.STRING, this.c.luaS_newlstr(this.thread, start, length));
   }
 
@@ -221,6 +213,7 @@ export class LuaMemory {
 
   /** Returns the first position behind `position` that has an entry, in the order of `pairs`; −1 is before and behind all. */
   next(table: number, position: number): number {
+    countWork(1);
     const end = this.word(table + TABLE_ARRAY_SIZE) + (1 << this.bytes[table + TABLE_NODE_BITS]!);
     for (let at = position + 1; at < end; at++)
       if (this.typeOf(this.valueAt(table, at)) !== LuaType.NIL) return at;
@@ -316,7 +309,7 @@ export class LuaMemory {
   append(source: Uint8Array, start: number, end: number): void {
     const { bytes } = this;
     const at = this.extend(end - start);
-    if (end - start > LOOP_BYTES_MAX) copyBytes(source, start, end, bytes, at);
+    if (end - start > LOOP_BYTES_MAX) copyCounted(source, start, end, bytes, at);
     else for (let i = start; i < end; i++) bytes[at + i - start] = source[i]!;
   }
 

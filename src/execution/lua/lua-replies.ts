@@ -6,6 +6,7 @@
  */
 
 import { unreachable } from "../../base/assert.ts";
+import { countWork } from "../../base/progress.ts";
 import { formatShortest } from "../../base/text/double.ts";
 import type { ReplyWriter } from "../../resp/reply-writer.ts";
 import { Cell, LuaType, VALUE_BYTES } from "./lua-layout.ts";
@@ -52,6 +53,7 @@ export class ReplyReader {
   }
 
   #read(bytes: Buffer, target: number): void {
+    countWork(1);
     const lua = this.#lua;
     const marker = bytes[this.#at]!;
     const start = this.#at + 1;

@@ -8,6 +8,7 @@
  * Messages reach reply buffers only between commands, so a message never lies within a reply, or in one that is taken back.
  */
 import type { Clock } from "../../base/clock.ts";
+import { countWork } from "../../base/progress.ts";
 import { newHole } from "../../resp/reply-writer.ts";
 import type { Store } from "../../store/store.ts";
 import type { Client } from "../client.ts";
@@ -99,6 +100,7 @@ export class Broker {
 
   /** Returns false if the subscription exists already. */
   subscribe(subscriber: Subscriber, kind: TopicKind, name: string): boolean {
+    countWork(1);
     const names = subscriber.names.of(kind);
     const { size } = names;
     if (names.add(name).size === size) return false;
@@ -110,6 +112,7 @@ export class Broker {
 
   /** Returns false if there is no such subscription. */
   unsubscribe(subscriber: Subscriber, kind: TopicKind, name: string): boolean {
+    countWork(1);
     if (!subscriber.names.of(kind).delete(name)) return false;
     subscriber.bytes -= name.length + SUBSCRIPTION_BYTES;
     this.topics.remove(kind, name, subscriber);
@@ -194,6 +197,7 @@ export class Broker {
     const shared = isShared ? Buffer.from(bytes.subarray(start, end)) : undefined;
     let count = 0;
     for (const topic of topics) {
+      countWork(1);
       // The limit of unread messages may have ended its subscribers meanwhile.
       if (topic.listeners.length === 0) continue;
       const writer = deliveries.begin();
@@ -264,7 +268,10 @@ export class Broker {
       this.#staged = [];
       this.stagedBytes = 0;
       const tag = client === undefined ? this.#store().tag : this.#tagOf(client);
-      for (const step of staged) step(tag);
+      for (const step of staged) {
+        countWork(1);
+        step(tag);
+      }
     }
     if (this.#undo.length > 0) this.#undo = [];
     this.isDue = false;
@@ -301,6 +308,7 @@ export class Broker {
 
   #sendNotices(notices: readonly Notice[]): void {
     for (const notice of notices) {
+      countWork(1);
       notice.send();
       this.deliveries.sendIfFull();
     }

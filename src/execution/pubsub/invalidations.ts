@@ -1,5 +1,6 @@
 /** Tells a client that keys in its cache are no longer valid: by a push, or by a message to the client of its REDIRECT. */
 import type { Clock } from "../../base/clock.ts";
+import { counted } from "../../base/progress.ts";
 import { newHole } from "../../resp/reply-writer.ts";
 import type { Client } from "../client.ts";
 import type { ClientRegistry } from "../clients/client-registry.ts";
@@ -70,7 +71,7 @@ export function repeatInvalidation(
   const tracker = client.tracker!;
   const isUnderWay = tracker.repeated !== undefined;
   tracker.repeated ??= new Set();
-  for (const key of keys) tracker.repeated.add(key);
+  for (const key of counted(keys)) tracker.repeated.add(key);
   if (isUnderWay) return;
   const later = (step: () => void, delayMs = REPEAT_MS) =>
     parts.clock.after(delayMs, () => {
@@ -106,7 +107,7 @@ export function noteRead(clock: Clock, client: Client, keys: readonly string[]):
   const { tracker, outbox, reply } = client;
   if (tracker?.options.redirect !== 0 || !client.libraryName.startsWith("node-redis")) return;
   const reads = tracker.recentReads ?? new RecentReads();
-  for (const key of keys) reads.add(key);
+  for (const key of counted(keys)) reads.add(key);
   if (reads === tracker.recentReads) return;
   tracker.recentReads = reads;
   // A period lasts until the replies that were due at its start have left, and then some time more.
@@ -152,7 +153,7 @@ function deliver(broker: Broker, target: Client, keys: InvalidKeys | Buffer): vo
   else if (Buffer.isBuffer(keys)) writer.raw(keys);
   else {
     writer.array(keys.length);
-    for (const key of keys) writer.bulkLatin1(key);
+    for (const key of counted(keys)) writer.bulkLatin1(key);
   }
   broker.deliveries.add(broker.subscriberOf(target));
 }

@@ -3,6 +3,8 @@
  * In a cluster the setting of the subscriber's node counts, so a writer makes the events that any node asks for.
  * In a plain cluster all nodes have the same setting after a CONFIG SET.
  */
+
+import { countWork } from "../../base/progress.ts";
 import { type EventClass, eventBit } from "../../config/event-classes.ts";
 import { type Broker, NOTICE_BYTES, type Publication } from "./broker.ts";
 
@@ -88,6 +90,7 @@ export class KeyEvents {
 
   /** Adds an event to the open unit. */
   stage(event: KeyEvent): void {
+    countWork(1);
     if (!this.wants(event.eventClass) || this.#staged?.has(event.name) === true) return;
     this.#staged?.add(event.name);
     const notice = {

@@ -6,6 +6,7 @@
  *                                                                         └─► keys read and written ─► Tracking
  */
 
+import { counted } from "../../base/progress.ts";
 import type { EventClass } from "../../config/event-classes.ts";
 import type { Store } from "../../store/store.ts";
 import type { StoreEvent, StoreObserver } from "../../store/write-hooks.ts";
@@ -123,6 +124,6 @@ export class KeyObserver implements StoreObserver {
   #takeWritten(): string[] {
     const written = this.#written;
     this.#written = [];
-    return written.length > 1 ? [...new Set(written)] : written;
+    return written.length > 1 ? [...new Set(counted(written))] : written;
   }
 }

@@ -16,6 +16,7 @@
  */
 
 import type { Clock } from "../../base/clock.ts";
+import { countWork } from "../../base/progress.ts";
 import { WorkGroup } from "../../base/scheduler.ts";
 import type { Config } from "../../config/config.ts";
 import type { Request } from "../../resp/request.ts";
@@ -123,6 +124,7 @@ export class Tracking {
     client.tracker.options = options;
     client.tracker.isRedirectBroken = false;
     for (const prefix of prefixes) {
+      countWork(1);
       client.tracker.prefixes.add(prefix);
       this.addPrefix(client.id, prefix);
     }
@@ -177,6 +179,7 @@ export class Tracking {
   }
 
   removePrefix(id: number, prefix: string): void {
+    countWork(1);
     const prefixes = id > 0 ? this.prefixes : this.#nodePrefixes;
     const readers = prefixes.get(prefix);
     if (readers?.delete(id) !== true || readers.size > 0) return;
@@ -186,6 +189,7 @@ export class Tracking {
 
   /** Notes that a reader may cache the key. If the table is full, its oldest keys are invalidated. */
   remember(id: number, key: string): void {
+    countWork(1);
     // A transaction may have turned tracking off after its read.
     if (!this.isOn) return;
     this.table.add(key, id);
@@ -248,6 +252,7 @@ export class Tracking {
     }
     this.#parts.broker.stage(() => {
       for (const key of keys) {
+        countWork(1);
         if (this.peers?.canFollow(key) !== true) this.#tellOfDoubt(client.id, [key]);
         else if (tracker.options.mode !== "bcast") {
           // First, since follow() may find the link congested and invalidate the keys that are remembered.
@@ -277,6 +282,7 @@ export class Tracking {
     const writerId = writer?.id ?? NO_READER;
     this.#parts.broker.stage((tag) => {
       for (const key of keys) {
+        countWork(1);
         if (writer?.tracker?.awaitsRepetition(key) === true) this.table.add(key, writerId);
         this.#tellOfWrite(tag, this.#takeReaders(key, writerId), [key], writerId);
         if (this.prefixes.size + this.#nodePrefixes.size > 0) this.#broadcast(tag, key, writerId);
@@ -418,6 +424,7 @@ export class Tracking {
   #tellOwnPrefixes({ id, tracker }: Client, keys: readonly string[]): void {
     if (tracker!.options.skipsOwn) return;
     for (const prefix of tracker!.prefixes) {
+      countWork(1);
       const told = keys.filter((key) => key.startsWith(prefix));
       if (told.length > 0) this.#tell(id, told.sort());
     }

@@ -17,7 +17,7 @@ import { Interrupt, PREPARING } from "../../store/units/interrupt.ts";
 import { refusalOfRights } from "../access/denials.ts";
 import { unwatchAll } from "../clients/watched-keys.ts";
 import { CommandParts, isDivided } from "../command-parts.ts";
-import { TAKES_LONG } from "../executor.ts";
+import { TAKES_LONG } from "../command-steps.ts";
 import type { RunningClient, ServerContext } from "../handler.ts";
 import { HeldUnit, REVOKED } from "../held-unit.ts";
 import type { EnginePool } from "../lua/engine-pool.ts";

@@ -10,7 +10,8 @@
 
 import type { Clock } from "../../base/clock.ts";
 import type { Config } from "../../config/config.ts";
-import { type Executor, TAKES_LONG } from "../executor.ts";
+import { TAKES_LONG } from "../command-steps.ts";
+import type { Executor } from "../executor.ts";
 import type { RunningClient } from "../handler.ts";
 import { EnginePool } from "../lua/engine-pool.ts";
 import { LuaRandom } from "../lua/libraries/random.ts";

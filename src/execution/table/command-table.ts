@@ -347,12 +347,16 @@ const index = (): void => {
 
 index();
 
+/** No command has a longer name, and the hash of an argument of megabytes takes long. */
+const NAME_BYTES_MAX = 64;
+
 const find = (
   container: number,
   bytes: Uint8Array,
   start: number,
   end: number,
 ): CommandSpec | undefined => {
+  if (end - start > NAME_BYTES_MAX) return undefined;
   let slot = hashOf(container, bytes, start, end);
   for (;;) {
     const id = SLOT_IDS[slot]! - 1;

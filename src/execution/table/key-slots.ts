@@ -1,4 +1,6 @@
 /** Finds the key slot that all keys of a request have (base/slots/slot.ts). */
+
+import { countWork } from "../../base/progress.ts";
 import { keySlotOf, type SlotHash, slotOfKeySlot } from "../../base/slots/slot.ts";
 import type { Request } from "../../resp/request.ts";
 import { placesOfKeys } from "./command-keys.ts";
@@ -24,6 +26,7 @@ export function keySlotOfKeys(spec: CommandSpec, request: Request, hash: SlotHas
   const last = Math.min(lastKeyOf(spec, request.count), request.count - 1);
   let slot = NO_SLOT;
   for (let at = spec.firstKey; at <= last; at += spec.keyStep) {
+    countWork(1);
     const start = request.starts[at]!;
     if (start < 0) return NO_SLOT;
     const each = keySlotOf(request.bytes, start, request.ends[at]!, hash);

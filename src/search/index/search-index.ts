@@ -10,6 +10,7 @@
  * All methods work within the open unit. The trees may be read after open(), until another key is selected.
  */
 
+import { counted } from "../../base/progress.ts";
 import { RecordType } from "../../base/record/record.ts";
 import { CommandError, Refusal } from "../../base/reply-errors.ts";
 import { RecordView } from "../../lsm/keys/order-key.ts";
@@ -122,7 +123,7 @@ export function termsOfHead({ slot, expiry, fieldExpiry, digest }: DocumentHead)
 }
 
 function inOrder(terms: TermList): TermList {
-  return new Map([...terms.keys()].sort().map((term) => [term, terms.get(term)!]));
+  return new Map(counted([...terms.keys()].sort()).map((term) => [term, terms.get(term)!]));
 }
 
 export class SearchIndex {

@@ -13,6 +13,7 @@
  * A bare stop word parses to undefined, and is left out. As a parameter or in quotes it matches nothing: its filter must not vanish.
  */
 
+import { countWork } from "../../base/progress.ts";
 import { CommandError } from "../../base/reply-errors.ts";
 import { findField, type IndexDefinition, type IndexField, WEIGHT_MAX } from "../index/catalog.ts";
 import { exactRange, TermKind, type TermRange, termOf } from "../index/terms.ts";
@@ -104,6 +105,7 @@ class QueryParser {
 
   /** Passes separators, and returns the next character. */
   #peek(): string | undefined {
+    countWork(1);
     const text = this.#text;
     for (; ; text.at++) {
       const next = text.peek();

@@ -2,12 +2,13 @@
 
 import { uint48At } from "../../base/bytes/bytes.ts";
 import { CHUNK_BYTES, RecordType, VERSION_BYTES } from "../../base/record/record.ts";
-import type { RecordView } from "../../lsm/keys/order-key.ts";
+import { RecordView } from "../../lsm/keys/order-key.ts";
 import { partsUnderOtherKey, refuseLongKey, refuseMoreParts } from "../records/long-keys.ts";
 import { LEAF_BYTES } from "../types/collections/ordered-pages.ts";
 import { PageContent } from "../types/collections/page.ts";
 import { decodeRoot, partCount, partNumberAt } from "../types/collections/root.ts";
 import type { BuiltCollection } from "./builders.ts";
+import type { Job } from "./job.ts";
 import type { JobPlan } from "./jobs.ts";
 import { StagedParts } from "./staged-parts.ts";
 
@@ -24,20 +25,46 @@ export function bulkOf(found: RecordView): number {
   return Math.ceil(bytes / ELEMENT_BYTES);
 }
 
-/** `found` shows the PAGED record of `source`. */
+/** Brings a copy up to date with the open unit's writes of its source. Returns the value of the source's own record. */
+function catchUp(job: Job, source: Buffer, version: number): Buffer {
+  const { records } = job.parts;
+  const isBehind = job.isInTurns && records.hasWrites;
+  const done = new Set<number>();
+  for (const { part } of isBehind
+    ? records.frame.recordsOf(job.space, (key) => key.equals(source))
+    : []) {
+    if (part?.version !== version || done.has(part.number)) continue;
+    done.add(part.number);
+    job.select(source);
+    const { bytes, valueStart, valueEnd } = records.parts.find(version, part.number)!;
+    const value = Buffer.from(bytes.subarray(valueStart, valueEnd));
+    job.selectTarget();
+    records.parts.write(job.stagedVersion, part.number, value, 0, value.length);
+  }
+  const own = new RecordView();
+  job.select(source);
+  records.find(own);
+  return Buffer.from(own.bytes.subarray(own.valueStart, own.valueEnd));
+}
+
+/** `found` shows the PAGED or CHUNKED record of `source`. */
 export function copyPlan(
   found: RecordView,
   source: Buffer,
   target: Buffer,
-): JobPlan<BuiltCollection> {
-  const value = Buffer.from(found.bytes.subarray(found.valueStart, found.valueEnd));
-  const root = decodeRoot(value, 0);
+): JobPlan<Pick<BuiltCollection, "save">> {
+  if (found.type === RecordType.CHUNKED) return stringCopyPlan(found, source, target);
+  const root = decodeRoot(found.bytes, found.valueStart);
   // A filter writes its empty parts later, without another check.
   if (root.content === PageContent.BLOOM) refuseMoreParts(target.length, 0, partCount(root));
   return {
     sources: [source],
     target,
     size: bulkOf(found),
+    copied: {
+      version: root.version,
+      shape: `${partCount(root)} ${root.ordered.given} ${root.strings.given}`,
+    },
     partsBefore: partsUnderOtherKey(partCount(root), source.length, target.length),
     *steps(job) {
       const parts = new StagedParts(job);
@@ -51,25 +78,25 @@ export function copyPlan(
         parts,
       );
       yield* parts.flush();
-      return { count: root.count, save: (expiry) => parts.publish(value, expiry) };
+      return { save: (expiry) => parts.publish(catchUp(job, source, root.version), expiry) };
     },
   };
 }
 
 /** Copies a string chunk by chunk, so it may be longer than memory allows for a value. `found` shows the CHUNKED record of `source`. */
-export function stringCopyPlan(
+function stringCopyPlan(
   found: RecordView,
   source: Buffer,
   target: Buffer,
 ): JobPlan<Pick<BuiltCollection, "save">> {
-  const value = Buffer.from(found.bytes.subarray(found.valueStart, found.valueEnd));
-  const length = uint48At(value, 0);
-  const sourceVersion = uint48At(value, VERSION_BYTES);
+  const length = uint48At(found.bytes, found.valueStart);
+  const sourceVersion = uint48At(found.bytes, found.valueStart + VERSION_BYTES);
   refuseLongKey(target.length, length);
   return {
     sources: [source],
     target,
     size: Math.ceil(length / ELEMENT_BYTES),
+    copied: { version: sourceVersion, shape: "" },
     *steps(job) {
       const { records } = job.parts;
       let version = 0;
@@ -86,6 +113,7 @@ export function stringCopyPlan(
       };
       for (let index = 0; index * CHUNK_BYTES < length; index++) yield () => copyChunk(index);
       const save = (expiry: number): void => {
+        const value = catchUp(job, source, sourceVersion);
         value.writeUIntLE(version, VERSION_BYTES, VERSION_BYTES);
         job.publish(RecordType.CHUNKED, value, expiry);
       };

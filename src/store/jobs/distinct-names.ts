@@ -33,11 +33,11 @@ export class DistinctNames implements ElementSink {
   readonly seed: number;
 
   constructor(job: Job, merge: ScoreMerge) {
-    const { nextSequence, secret } = job.parts.records;
+    const { salt, secret } = job.parts.records;
     this.#job = job;
     this.#merge = merge;
     this.#few = new ElementQueue(job);
-    this.seed = orderHash(this.#few.current.bytes, 0, 0, nextSequence, secret) | 0;
+    this.seed = orderHash(this.#few.current.bytes, 0, 0, salt(), secret) | 0;
   }
 
   get isFull(): boolean {

@@ -3,6 +3,7 @@
  * then merged, with one block of each in memory. Equal elements keep their order.
  */
 import { mergeSort } from "../../base/bytes/merge-sort.ts";
+import { countWork } from "../../base/progress.ts";
 import { type ElementSink, JobElement } from "./element.ts";
 import { ElementQueue } from "./element-queue.ts";
 import type { Job, Steps } from "./job.ts";
@@ -68,6 +69,7 @@ export class ElementSorter implements ElementSink {
   #runOf(indexes: Uint32Array): ElementQueue {
     const run = new ElementQueue(this.#job);
     for (let at = 0; at < indexes.length; at++) {
+      countWork(1);
       this.#one.decode(this.#bytes, this.#offsets[indexes[at]!]!);
       run.add(this.#one);
     }

@@ -7,6 +7,7 @@
  */
 import { compareBytes, copyBytes } from "../../base/bytes/bytes.ts";
 import { readVarint, varintEnd, writeVarint } from "../../base/bytes/varint.ts";
+import { countWork } from "../../base/progress.ts";
 import { scoreAt, writeScore } from "../types/collections/page.ts";
 import type { Outlet, Steps } from "./job.ts";
 
@@ -53,6 +54,7 @@ export class JobElement {
 
   /** Writes the element at target[start]. Returns the offset behind it. */
   encode(target: Uint8Array, start: number): number {
+    countWork(1);
     const nameBytes = this.to - this.from;
     const valueBytes = this.valueTo - this.valueFrom;
     const hasScore = !Object.is(this.score, 0);

@@ -11,10 +11,12 @@
 import type { Clock } from "../../base/clock.ts";
 import type { MemoryAccount } from "../../base/memory/memory-account.ts";
 import { newSpareList } from "../../base/memory/slab-pool.ts";
+import { countWork, showProgress } from "../../base/progress.ts";
 import { OUT_OF_MEMORY } from "../../base/reply-errors.ts";
 import type { Records } from "../records/records.ts";
 import type { Collections } from "../types/collections/collections.ts";
 import type { HashedPlace } from "../types/collections/hashed-pages.ts";
+import type { Values } from "../types/strings/values.ts";
 import type { UnitWork } from "../units/interrupt.ts";
 import type { FurtherKeys } from "../units/key-guards.ts";
 import { holdLarge, takeLarge } from "../units/large-hold.ts";
@@ -28,8 +30,27 @@ export function atOnce<T>(steps: Steps<T>): T {
   for (;;) {
     const { done, value } = steps.next();
     if (done) return value;
+    showProgress();
     if (typeof value === "function") value();
   }
+}
+
+/** Returns the result of one step. */
+export function* inUnit<T>(step: () => T): Steps<T> {
+  let result: T;
+  yield () => {
+    result = step();
+  };
+  return result!;
+}
+
+/** REQUIRES: the job is in turns. */
+export function* awaited<T>(promise: Promise<T>): Steps<T> {
+  let result: T;
+  yield promise.then((value) => {
+    result = value;
+  });
+  return result!;
 }
 
 /** Collects the output of a step, and passes it on between two steps. */
@@ -61,6 +82,8 @@ export interface JobLoop<T> {
   readonly from: number;
   /** May be lowered by visit(). */
   readonly to: number;
+  /** Whether one element may be the work of a whole step. */
+  readonly isHeavy?: boolean;
   /** Opens the collection for a step. */
   open(): T;
   /** Is called again with the same index after an interrupt. So it looks everything up before it has an effect. */
@@ -75,6 +98,7 @@ export interface JobTarget extends FurtherKeys {
 
 export interface JobParts {
   readonly records: Records;
+  readonly values: Values;
   readonly collections: Collections;
   readonly account: MemoryAccount;
   readonly clock: Clock;
@@ -251,10 +275,11 @@ export class Job {
       const placed = collection as { place?: HashedPlace } | undefined;
       if (place !== undefined) placed!.place = place;
       const end = index + STEP_ELEMENTS_MAX;
-      const earliestEnd = this.isInTurns ? index : index + UNIT_STEP_ELEMENTS_MIN;
+      const earliestEnd = this.isInTurns || loop.isHeavy ? index : index + UNIT_STEP_ELEMENTS_MIN;
       while (index < end && index < loop.to && !outlet.isFull) {
+        countWork(1);
         loop.visit(collection, index);
-        if (++index % TIMED_ELEMENTS !== 0) continue;
+        if (++index % TIMED_ELEMENTS !== 0 && !loop.isHeavy) continue;
         place = placed?.place;
         if (index >= earliestEnd && scheduler.shouldYield()) return;
       }

@@ -7,14 +7,20 @@
  * that write them wait, all others go on. A replica cannot hold its writer back, so in the end it
  * forwards the command, or runs the job at once.
  *
- * A job also runs at once if it is small, or if its unit has written: no other unit could see these writes.
+ * A job stays within its unit if it is small, or if the unit has written. If the unit then is too large, it runs again, and its long
+ * jobs with a target take turns after all. They see the unit's earlier writes as copies (earlier-writes.ts).
  */
-import { CommandError, Refusal, WritersRead } from "../../base/reply-errors.ts";
+
+import { SlabWriter } from "../../base/memory/slab-pool.ts";
+import { showProgress } from "../../base/progress.ts";
+import { CommandError, Refusal, TooLarge, WritersRead } from "../../base/reply-errors.ts";
 import type { SlotMoves } from "../log/slot-moves.ts";
-import type { Values } from "../types/strings/values.ts";
-import type { UnitWork } from "../units/interrupt.ts";
+import { type ByteRange, SYNC_BYTES_MAX } from "../types/strings/values.ts";
+import { FRAME_SHARED, type UnitWork } from "../units/interrupt.ts";
 import type { KeyGuard } from "../units/key-guards.ts";
+import { EarlierWrites } from "./earlier-writes.ts";
 import { atOnce, Job, type JobParts, type JobTarget, type Steps } from "./job.ts";
+import { readString } from "./string-reads.ts";
 
 /** A job of fewer elements runs at once. */
 export const LONG_ELEMENTS = 4096;
@@ -25,13 +31,21 @@ const INPUT_CHANGES = new WritersRead("TRYAGAIN other clients keep changing this
 const TURN_STEPS_MAX = 16;
 /** Keys stay held for so long after the last step. The command may be waiting for a client that waits for the keys. */
 const HOLD_MS = 250;
+/** Each job in turns costs its unit another run. */
+const STAGED_JOBS_MAX = 1024;
 const KIND = "job";
+
+/** Returns the size of a job that reads so many bytes of strings. Beyond SYNC_BYTES_MAX it is long. */
+export const sizeOfBytes = (bytes: number): number =>
+  Math.floor((bytes * LONG_ELEMENTS) / (SYNC_BYTES_MAX + 1));
 
 export interface JobPlan<T> extends JobTarget {
   /** The keys that the job reads. */
   readonly sources: readonly Buffer[];
   /** The amount of work, in elements. */
   readonly size: number;
+  /** Set by a copy of the parts of `version`, which adds the unit's changes of them by itself. `shape` tells which parts there are. */
+  readonly copied?: { readonly version: number; readonly shape: string };
   steps(job: Job): Steps<T>;
 }
 
@@ -39,13 +53,12 @@ export interface JobPlan<T> extends JobTarget {
 export interface JobCaller {
   /** Tells the command from others that another run of the unit may come to. */
   name(): string;
-  isGone(): boolean;
+  isGone?(): boolean;
   /** Whether the writer can run the command instead of this replica. */
   canForward?(): boolean;
 }
 
 export interface JobsParts extends JobParts {
-  readonly values: Values;
   readonly slotMoves: SlotMoves;
   /** The work of the open unit. */
   work(): UnitWork;
@@ -75,6 +88,7 @@ interface Attempt<T> {
   readonly findsExpired: boolean;
   /** Whether the server was full at the start, and let the command run nevertheless. */
   readonly beganFull: boolean;
+  earlier: EarlierWrites | undefined;
   /** Undefined until the last step has run. */
   outcome: { readonly value: T } | CommandError | undefined;
   abandon(): void;
@@ -87,9 +101,24 @@ export class Jobs {
     this.#parts = parts;
   }
 
-  /** Whether a job of the open unit can run over several turns. */
-  get canTakeTurns(): boolean {
-    return !this.#parts.records.hasWrites && !this.#parts.store.hasWaitedEnough;
+  /** Returns true if a long job of the open unit runs over several turns. Otherwise one with a target is noted for reconsider(). */
+  takesTurns(hasTarget: boolean): boolean {
+    const { records, store } = this.#parts;
+    if (!records.hasWrites && !store.hasWaitedEnough) return true;
+    const work = this.#parts.work();
+    // A deletion of all keys would hide the parts that were staged before it.
+    if (!hasTarget || records.unit.hasDeleted || work.hasStrayed) return false;
+    work.couldStage = true;
+    return work.overflowSequence !== 0 && work.next < STAGED_JOBS_MAX;
+  }
+
+  /** Returns what to throw for `error` of the open unit: an interrupt, if the unit may fit once its jobs take turns. */
+  reconsider(error: unknown): unknown {
+    const work = this.#parts.work();
+    if (!(error instanceof TooLarge && work.couldStage) || work.overflowSequence !== 0)
+      return error;
+    work.overflowSequence = this.#parts.records.nextSequence;
+    return FRAME_SHARED;
   }
 
   /** Returns a job that only reads, for a caller that runs the steps itself on a store that nothing changes. */
@@ -102,15 +131,35 @@ export class Jobs {
     return atOnce(this.steps(plan, caller));
   }
 
+  /** Returns a copy of a range of a string, in slabs. REQUIRES: the unit holds their memory. */
+  copyString(key: Buffer, range: ByteRange): readonly Buffer[] {
+    function* steps(job: Job): Steps<readonly Buffer[]> {
+      const writer = new SlabWriter(job.parts.account.slabs, job.slabs);
+      yield* readString(job, key, range, (bytes) => writer.write(bytes, 0, bytes.length));
+      return writer.pieces;
+    }
+    const name = () => `${range.from} ${range.to} ${key.toString("latin1")}`;
+    return this.run({ sources: [key], size: LONG_ELEMENTS, steps }, { name });
+  }
+
   /** As run(). A job that runs within the open unit yields after each of its steps, so a held unit can pause there. */
   steps<T>(plan: JobPlan<T>, caller: JobCaller): Steps<T> {
-    const isInUnit = plan.size < LONG_ELEMENTS || !this.canTakeTurns;
+    const { size, target, copied } = plan;
+    const isOfUnit =
+      copied !== undefined && copied.version >= this.#parts.records.unit.firstSequence;
+    const isInUnit = size < LONG_ELEMENTS || isOfUnit || !this.takesTurns(target !== undefined);
     return isInUnit ? this.#runInUnit(plan, 0) : this.#attempt(plan, caller);
   }
 
   *#attempt<T>(plan: JobPlan<T>, caller: JobCaller): Steps<T> {
     const { records, store, values } = this.#parts;
-    const name = `${records.space} ${plan.targetSpace} ${plan.size} ${caller.name()}`;
+    const { copied } = plan;
+    if (records.hasWrites && !records.unit.beginsFrame) throw FRAME_SHARED;
+    const earlier = records.hasWrites && !copied ? new EarlierWrites(records, plan) : undefined;
+    const basis = copied
+      ? `${copied.version} ${copied.shape}`
+      : `${plan.size} ${earlier?.digest ?? 0}`;
+    const name = `${records.space} ${plan.targetSpace} ${basis} ${caller.name()}`;
     const attemptsMax = store.replica === undefined ? ATTEMPTS_MAX : REPLICA_ATTEMPTS_MAX;
     let last: Attempt<T> | undefined;
     for (let count = 0; count < attemptsMax; count++) {
@@ -118,6 +167,8 @@ export class Jobs {
       // The attempt begins now: the plan rests on what this run of the unit has seen.
       const begin = (): void => {
         next = this.#begin(plan, name, last);
+        next.earlier = earlier;
+        next.job.use(earlier?.bytes ?? 0);
       };
       last = store.prepare(() => this.#runInTurns(next, plan, caller), KIND, begin);
       if (last.guard.isBroken || last.name !== name) {
@@ -161,7 +212,7 @@ export class Jobs {
     const { values, records, store, account } = this.#parts;
     const guard = values.beginGuard(plan.sources, records.space, plan);
     const isHolding = last !== undefined && store.replica === undefined;
-    if (isHolding) values.guards.hold(guard);
+    if (isHolding) values.guards.hold(guard, this.#parts.work());
     const job = new Job(this.#parts, this.#parts.work(), plan);
     job.isInTurns = true;
     // A command that waits for the keys may have the memory.
@@ -178,7 +229,16 @@ export class Jobs {
     };
     const beganFull = store.housekeeping.refusal !== undefined;
     const time = { nowMs: store.nowMs, findsExpired: this.#parts.work().findsExpired };
-    return { name, job, guard, ...time, beganFull, outcome: undefined, abandon };
+    return {
+      name,
+      job,
+      guard,
+      ...time,
+      beganFull,
+      earlier: undefined,
+      outcome: undefined,
+      abandon,
+    };
   }
 
   async #runInTurns<T>(attempt: Attempt<T>, plan: JobPlan<T>, caller: JobCaller) {
@@ -188,7 +248,7 @@ export class Jobs {
       const steps = plan.steps(job);
       while (attempt.outcome === undefined && !guard.isBroken) {
         await this.#runTurn(attempt, steps);
-        if (caller.isGone()) attempt.abandon();
+        if (caller.isGone?.() === true) attempt.abandon();
       }
     } catch (error) {
       if (!(error instanceof CommandError)) {
@@ -198,6 +258,7 @@ export class Jobs {
       attempt.outcome = error;
     } finally {
       job.returnDeposit();
+      attempt.earlier = undefined;
     }
     if (guard.hold !== undefined) clock.after(HOLD_MS, () => values.guards.letGo(guard));
     return attempt;
@@ -207,6 +268,7 @@ export class Jobs {
     const { clock, store } = this.#parts;
     let writtenBytes = 0;
     for (let count = 0; count < TURN_STEPS_MAX && !attempt.guard.isBroken; count++) {
+      showProgress();
       const { done, value } = steps.next();
       if (typeof value === "function" && !done) {
         await store.runUnit(() => {
@@ -244,9 +306,11 @@ export class Jobs {
     this.#parts.work().findsExpired = attempt.findsExpired;
     // The removal of an expired key would void the attempt.
     store.keepsExpired = true;
+    records.setOverlay(attempt.earlier);
     try {
       step();
     } finally {
+      records.setOverlay(undefined);
       store.nowMs = batchMs;
       store.keepsExpired = keepsExpired;
     }

@@ -3,6 +3,8 @@
 import { EXPIRY_UNDECLARED } from "../../base/reply-errors.ts";
 import { DATABASE_COUNT_MAX, endSlotOf, firstSlotOf } from "../../base/slots/database.ts";
 import type { Glob } from "../../base/text/glob.ts";
+import { atOnce, inUnit, type Steps } from "../jobs/job.ts";
+import { type Jobs, LONG_ELEMENTS } from "../jobs/jobs.ts";
 import type { Records } from "../records/records.ts";
 import type { StoreParts } from "../store-parts.ts";
 import type { IndexHook } from "../units/index-hook.ts";
@@ -28,8 +30,7 @@ interface KeyspaceHost {
   readonly housekeeping: { readonly deletionRefusal: string | undefined };
   findAny(): boolean;
   prepare<T>(start: () => Promise<T>, kind: string): T;
-  runUnit(action: () => void): Promise<void>;
-  nextTurn(): Promise<void>;
+  readonly jobs: Jobs;
 }
 
 export class Keyspace {
@@ -135,39 +136,23 @@ export class Keyspace {
     this.noteExpired();
     if (key !== undefined || next === 0) return key;
     // Rare: tables still hold thousands of deleted or expired keys in a row.
+    const plan = { sources: [], size: LONG_ELEMENTS, steps: () => this.#firstKeyFrom(next) };
     for (let count = 0; count < SEARCHES_MAX; count++) {
-      // A search in turns does not see the writes of this unit.
-      if (this.#records.hasWrites || this.#store.hasWaitedEnough) break;
-      const later = this.#store.prepare(
-        () => this.#firstKeyFrom(next),
-        `randomkey ${this.#records.space}`,
-      );
+      const later = this.#store.jobs.run(plan, { name: () => "randomkey" });
       if (later === undefined) return undefined;
       this.#records.select(later, 0, later.length);
       if (this.#store.findAny()) return later;
     }
-    return this.#firstKeyNow(next) ?? this.#firstKeyNow(0);
+    return atOnce(plan.steps());
   }
 
-  #firstKeyNow(cursor: number): Buffer | undefined {
-    let page: ScanPage = { next: cursor, keys: [] };
-    do page = this.scan(page.next, 1);
-    while (page.keys.length === 0 && page.next !== 0);
-    return page.keys[0]?.key;
-  }
-
-  /** The first key from `cursor` on, or else the first key of all. Searches over several turns. */
-  async #firstKeyFrom(cursor: number): Promise<Buffer | undefined> {
-    const { space } = this.#records;
+  /** The first key from `cursor` on, or else the first key of all. */
+  *#firstKeyFrom(cursor: number): Steps<Buffer | undefined> {
     for (const from of [cursor, 0]) {
       let page: ScanPage = { next: from, keys: [] };
       do {
-        await this.#store.runUnit(() => {
-          this.#records.space = space;
-          page = this.scan(page.next, 1);
-        });
+        page = yield* inUnit(() => this.scan(page.next, 1));
         if (page.keys.length > 0) return page.keys[0]!.key;
-        await this.#store.nextTurn();
       } while (page.next !== 0);
     }
     return undefined;

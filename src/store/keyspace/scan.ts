@@ -9,6 +9,7 @@
  * A pattern drops most other keys where they are stored, before they are merged, looked up or copied. The rest count as keys of the page.
  */
 
+import { countOffset, countWork } from "../../base/progress.ts";
 import type { HashSeed } from "../../base/record/order-hash.ts";
 import {
   CHUNK_SUB_KEY_BYTES,
@@ -248,6 +249,7 @@ export class KeyScan {
     this.#nowMs = nowMs;
     let position = cursor;
     while (position < limit) {
+      countWork(1);
       const chain = this.#nextChain(unflushed, position, limit, tables);
       if (chain * CHAIN_POSITIONS >= limit) return { next: 0, keys };
       const start = Math.max(position, chain * CHAIN_POSITIONS);
@@ -360,6 +362,7 @@ export class KeyScan {
 
   /** What the record at `offset` adds to the number of keys; one that tables must be read for goes to `cold`. */
   #markDelta(resident: Resident, offset: number, cold: KeyQuery[]): number {
+    countWork(1);
     const { memtable } = this.#parts;
     // The keys of its slot were deleted after it was written.
     if (!memtable.isVisible(resident.memory.positionOf(offset))) return 0;
@@ -392,6 +395,7 @@ export class KeyScan {
         : Math.floor(positionOf(view.slot, view.hash) / CHAIN_POSITIONS);
     const end = Math.min(tableChain, limitChain);
     for (let chain = Math.floor(position / CHAIN_POSITIONS); chain < end; chain++) {
+      countOffset(chain);
       for (const { memory } of unflushed) {
         if (memory.headOf(chain) !== 0) return chain;
       }

@@ -13,7 +13,7 @@ import { assert } from "../../base/assert.ts";
 import { DiskFullError } from "../../base/errors.ts";
 import { notePassing } from "../../base/memory/passing-buffer.ts";
 import { ANY_SIZE_FORMAT } from "../../base/record/formats.ts";
-import { Refusal } from "../../base/reply-errors.ts";
+import { Refusal, TooLarge } from "../../base/reply-errors.ts";
 import type { Log } from "../../wal/log.ts";
 import type { StoreOptions } from "../store-options.ts";
 import { SEGMENT_FULL, SEGMENT_NARROW } from "../units/interrupt.ts";
@@ -125,7 +125,7 @@ export class WideUnits {
 
   #tooLarge(): Refusal {
     const most = this.#options.replication === undefined ? "1 GiB" : "64 MiB in a cluster";
-    return new Refusal(
+    return new TooLarge(
       `OOM the command, transaction or script writes more than ${this.#limit} bytes, and nothing was written: divide its work, or raise maxmemory (the limit grows with it up to ${most})`,
     );
   }

@@ -8,25 +8,56 @@
  */
 import { assert } from "../../base/assert.ts";
 import { copyBytes, putWord } from "../../base/bytes/bytes.ts";
+import { countWork } from "../../base/progress.ts";
+import { partNumberOf, partVersionOf } from "../../base/record/part-groups.ts";
+import { KEY_TARGET, PatchEntries, partOfTarget } from "../../base/record/patch.ts";
 import {
   alignRecord,
+  CHUNK_SUB_KEY_BYTES,
   expiryAt,
   keyBytesAt,
   keyStartAt,
   RecordFlag,
   RecordType,
   recordBytesAt,
+  slotAt,
   subKeyBytesAt,
   typeAt,
   valueBytesAt,
   valueStartAt,
 } from "../../base/record/record.ts";
 import { isWellFormed } from "../../base/record/record-form.ts";
+import { spaceOfSlot } from "../../base/slots/database.ts";
 import type { Memtable } from "../../lsm/memtable/memtable.ts";
+import { FRAME_HEADER_BYTES } from "../../wal/frame.ts";
 import type { Log } from "../../wal/log.ts";
 import type { OpenUnit, UnitParts } from "./open-unit.ts";
 import type { RecordChanges } from "./record-changes.ts";
 import { isRangeOf } from "./record-writer.ts";
+
+export interface WrittenRecord {
+  readonly key: Buffer;
+  /** Undefined for the key's own record. */
+  readonly part: { readonly version: number; readonly number: number } | undefined;
+}
+
+/** Returns the numbers of the parts that a record of the log changes. Undefined stands for the key's own record. */
+const partNumbersAt = (
+  words: Int32Array,
+  bytes: Uint8Array,
+  offset: number,
+): (number | undefined)[] => {
+  const type = typeAt(words, offset);
+  const valueStart = valueStartAt(words, offset);
+  if (type === RecordType.CHUNK) return [partNumberOf(bytes, valueStart - CHUNK_SUB_KEY_BYTES)];
+  if (type !== RecordType.PATCH) return [undefined];
+  const numbers = [];
+  const entries = new PatchEntries();
+  entries.open(bytes, valueStart, valueStart + valueBytesAt(words, offset));
+  while (entries.next())
+    numbers.push(entries.target === KEY_TARGET ? undefined : partOfTarget(entries.target));
+  return numbers;
+};
 
 export class OpenFrame {
   readonly #log: Log;
@@ -43,6 +74,23 @@ export class OpenFrame {
 
   has(position: number): boolean {
     return this.#openOffset(position) !== 0;
+  }
+
+  /** Lists the records of the wanted keys that the frame has written or patched so far, some of them several times. */
+  *recordsOf(space: number, isWanted: (key: Buffer) => boolean): Generator<WrittenRecord> {
+    const { words, bytes, end } = this.#log.active;
+    const start = this.#log.openFrameStart + FRAME_HEADER_BYTES;
+    for (let offset = start; offset < end; offset += recordBytesAt(words, offset)) {
+      countWork(1);
+      const keyEnd = keyStartAt(words, offset) + keyBytesAt(words, offset);
+      const key = Buffer.from(bytes.subarray(keyStartAt(words, offset), keyEnd));
+      if (spaceOfSlot(slotAt(words, offset)) !== space || !isWanted(key)) continue;
+      for (const number of partNumbersAt(words, bytes, offset)) {
+        const part =
+          number === undefined ? undefined : { version: partVersionOf(bytes, keyEnd), number };
+        yield { key, part };
+      }
+    }
   }
 
   /** Where the log has the last change of the record at `position`, which may be 0. Equal results mean equal values, but in the open frame. */

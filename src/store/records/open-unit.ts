@@ -9,8 +9,10 @@
  */
 import { assert, INVARIANTS } from "../../base/assert.ts";
 import { StoreFault } from "../../base/errors.ts";
+import { countBytes } from "../../base/progress.ts";
 import { Refusal } from "../../base/reply-errors.ts";
 import type { Memtable } from "../../lsm/memtable/memtable.ts";
+import { FRAME_HEADER_BYTES } from "../../wal/frame.ts";
 import type { Log } from "../../wal/log.ts";
 import type { CommitPipeline } from "../log/commit-pipeline.ts";
 import type { KeyCounts } from "../log/key-counts.ts";
@@ -64,6 +66,17 @@ export class OpenUnit {
     return this.#hasWrites && this.#hasDeleted;
   }
 
+  /** The sequence of the unit's first record. */
+  get firstSequence(): number {
+    return this.#log.nextSequence - (this.#hasWrites ? this.#log.unitRecords : 0);
+  }
+
+  /** Whether the open frame has no record of an earlier unit, which this one may have changed in place. REQUIRES: hasWrites. */
+  get beginsFrame(): boolean {
+    const { active, unitBytes, openFrameStart } = this.#log;
+    return active.end - unitBytes === openFrameStart + FRAME_HEADER_BYTES;
+  }
+
   noteDeletion(): void {
     this.#hasDeleted = true;
   }
@@ -95,6 +108,7 @@ export class OpenUnit {
   /** Returns the offset of `bytes` in the active segment. Throws an Interrupt if the unit has to move to another one. */
   reserve(bytes: number): number {
     const log = this.#log;
+    countBytes(bytes);
     this.beginWrites();
     let offset = log.reserve(bytes);
     if (offset < 0) offset = this.#wideUnits.reserve(bytes);

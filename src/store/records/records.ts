@@ -13,6 +13,7 @@
 import { assert } from "../../base/assert.ts";
 import { copyBytes } from "../../base/bytes/bytes.ts";
 import { DiskFullError } from "../../base/errors.ts";
+import { countBytes, countWork } from "../../base/progress.ts";
 import type { HashSeed } from "../../base/record/order-hash.ts";
 import { groupOffsetAt } from "../../base/record/part-groups.ts";
 import { CHUNK_BYTES, RecordFlag, RecordType } from "../../base/record/record.ts";
@@ -51,6 +52,8 @@ import type { WrittenKeys } from "./written-keys.ts";
 
 const NO_BYTES = Buffer.alloc(0);
 const NO_SLOT = -1;
+/** A lookup in the tables may wait for the disk. */
+const TABLE_LOOKUP_WORK = 32;
 /** A page that is written whole after another change within its frame gets so much more room: a quarter, and some elements at least. */
 const ROOM_SHIFT = 2;
 const ROOM_BYTES_MIN = 128;
@@ -59,6 +62,11 @@ export interface RecordsParts extends PatchParts, UnitParts {
   readonly lsm: Lsm;
   readonly seed: HashSeed;
   readonly slotHash: SlotHash;
+}
+
+/** Records that lookups find in place of the store's. */
+export interface RecordOverlay {
+  find(space: number, query: KeyQuery): RecordView | undefined;
 }
 
 export class Records {
@@ -103,6 +111,11 @@ export class Records {
   onWrite: ((bytes: Uint8Array, start: number, end: number) => void) | undefined = undefined;
   /** Called with each root that append() has written: that of a new value, a copy or an arrival. */
   onRoot: ((bytes: Uint8Array, start: number) => void) | undefined = undefined;
+  /** Returns a number for the seed of a new collection. */
+  salt = (): number => this.nextSequence;
+  /** Thrown by the next lookup of the batch. */
+  refusal: Refusal | undefined = undefined;
+  #overlay: RecordOverlay | undefined = undefined;
 
   constructor(parts: RecordsParts) {
     this.#log = parts.log;
@@ -139,6 +152,7 @@ export class Records {
   }
 
   beginBatch(): void {
+    this.refusal = undefined;
     this.unit.tag = 0;
     this.hashes.forget();
     const { images } = this.#memtable;
@@ -256,8 +270,30 @@ export class Records {
     this.#indexHash = query.subKeyStart === query.subKeyEnd ? query.hash : indexHashOf(query);
   }
 
+  /** REQUIRES: no record of the overlay is written while it is set. */
+  setOverlay(overlay: RecordOverlay | undefined): void {
+    // Collections cache their pages.
+    if (overlay !== this.#overlay) this.#memtable.partsStamp++;
+    this.#overlay = overlay;
+  }
+
+  #refuse(refusal: Refusal): never {
+    this.refusal = undefined;
+    throw refusal;
+  }
+
+  #findOverlaid(view: RecordView): boolean {
+    const record = this.#overlay!.find(this.space, this.query);
+    if (record === undefined) return false;
+    Object.assign(view, record);
+    this.foundPosition = 0;
+    return true;
+  }
+
   /** Whether the selection has a record, a tombstone included; `view` then shows the newest. */
   find(view: RecordView): boolean {
+    if (this.refusal !== undefined) this.#refuse(this.refusal);
+    if (this.#overlay !== undefined && this.#findOverlaid(view)) return true;
     const position = this.#memtable.find(this.query, this.#indexHash);
     this.foundPosition = position;
     if (position !== 0) {
@@ -265,14 +301,18 @@ export class Records {
       if (this.unit.tag < newestIndex && this.#pipeline.committed < newestIndex)
         this.unit.tagRecord(position);
       this.#memtable.view(position, view);
+      countBytes(view.valueEnd - view.keyStart);
       return true;
     }
+    countBytes(this.query.keyEnd - this.query.keyStart);
     this.deletions.tagAbsence();
     if (!this.tablesMayHoldKeys) return this.#findNearKey(view);
     this.#needSlot();
+    countWork(TABLE_LOOKUP_WORK);
     const status = this.#lsm.find(this.query, view);
     if (status === FindStatus.COLD) throw COLD_READ;
     if (status !== FindStatus.FOUND) return this.#findNearKey(view);
+    countBytes(view.valueEnd - view.valueStart);
     if (this.mayCache && this.unit.isClean) this.#cache(view);
     return true;
   }

@@ -19,6 +19,8 @@ export class Interrupt extends Error {
 export const SEGMENT_FULL = new Interrupt("the active segment is full");
 /** The unit may not fit any ordinary segment: it goes to a wide one (log/wide-units.ts). */
 export const SEGMENT_NARROW = new Interrupt("the unit needs a wide segment");
+/** The unit has to be the first of its frame. */
+export const FRAME_SHARED = new Interrupt("the unit needs a frame of its own");
 /** A block that a read needs is not in memory. */
 export const COLD_READ = new Interrupt("a block must be read from disk");
 /** Work that cannot be done within the turn was started by prepare(). */
@@ -94,6 +96,12 @@ export class UnitWork implements MemoryHolder {
   source: ErrorSource | undefined = undefined;
   /** Whether prepared work has had an effect outside this store. No error may then say that the command has not run. */
   isInDoubt = false;
+  /** Whether a run has done the work of a long job within the unit, and would have written less in turns (jobs/jobs.ts). */
+  couldStage = false;
+  /** The log's sequence when such a run was too large; 0 before that. It seeds new collections, so that further runs write the same. */
+  overflowSequence = 0;
+  /** Whether this node has lost its role while the unit was under way. */
+  hasLostWriter = false;
   /** Bytes taken from the account, by results and by requests of the owner. The owner gives them back. */
   heldBytes = 0;
   kind: HolderKind = "client";
@@ -314,7 +322,8 @@ export class UnitWork implements MemoryHolder {
         (value as { abandon?: () => void } | undefined)?.abandon?.();
     }
     this.next = 0;
-    this.isInDoubt = false;
+    this.isInDoubt = this.couldStage = this.hasLostWriter = false;
+    this.overflowSequence = 0;
     this.memoryRefusal = undefined;
     this.#lookupsSeen = 0;
     this.#endedDraws = this.#draws;

@@ -1,8 +1,10 @@
 /**
- * Guards the keys of work that takes several turns: a large value that is staged before a unit writes it or copied before a unit
- * reads it, or a job on large collections. A write of a key in between breaks the guard, and the work starts again. A job's guard
+ * Guards the keys of work that takes several turns: a large value that is staged before a unit writes it, or a job.
+ * A write of a key in between breaks the guard, and the work starts again. A job's guard
  * may hold its keys: a unit that writes one is then interrupted, and waits.
  */
+
+import { counted, countWork } from "../../base/progress.ts";
 import {
   databaseOfQualified,
   keyOfQualified,
@@ -10,9 +12,9 @@ import {
   storedSlotOf,
 } from "../../base/slots/database.ts";
 import type { SlotHash } from "../../base/slots/slot.ts";
-import { KEEPS_CHANGING, Postponed } from "./interrupt.ts";
+import { KEEPS_CHANGING, Postponed, type UnitWork } from "./interrupt.ts";
 
-/** Attempts at staging or copying a large value that other clients keep changing. */
+/** Attempts at staging a large value that other clients keep changing. */
 const ATTEMPTS_MAX = 8;
 
 export interface KeyGuard {
@@ -23,7 +25,7 @@ export interface KeyGuard {
   readonly prefixes: readonly string[];
   isBroken: boolean;
   /** Undefined unless the guard holds its keys. */
-  hold: PromiseWithResolvers<void> | undefined;
+  hold: (PromiseWithResolvers<void> & { readonly owner: UnitWork }) | undefined;
   /** Called once, when the guard has been used or broken. */
   onEnd: (() => void) | undefined;
 }
@@ -58,7 +60,7 @@ export class KeyGuards {
   }
 
   begin(keys: readonly Buffer[], space: number, further: FurtherKeys = {}): KeyGuard {
-    const names = keys.map((key) => qualifiedKey(space, key.toString("latin1")));
+    const names = Array.from(counted(keys), (key) => qualifiedKey(space, key.toString("latin1")));
     const { target, targetSpace = space } = further;
     if (target !== undefined) names.push(qualifiedKey(targetSpace, target.toString("latin1")));
     const prefixes = further.prefixes?.map((prefix) => prefix.toString("latin1")) ?? [];
@@ -71,6 +73,7 @@ export class KeyGuards {
       onEnd: undefined,
     };
     for (const name of names) {
+      countWork(1);
       const guards = this.#byKey.get(name) ?? new Set();
       this.#byKey.set(name, guards.add(guard));
     }
@@ -78,15 +81,15 @@ export class KeyGuards {
     return guard;
   }
 
-  /** Makes writers of the guard's keys wait. If another guard holds one of them, ends this one and postpones the unit. */
-  hold(guard: KeyGuard): void {
+  /** Makes other units than `owner` wait with writes of the guard's keys. If one of those holds one of them, ends this one and postpones the unit. */
+  hold(guard: KeyGuard, owner: UnitWork): void {
     const others = guard.keys.flatMap((name) => [...this.#guardsOf(name)]);
-    const held = others.find(({ hold }) => hold !== undefined)?.hold;
+    const held = others.find(({ hold }) => hold !== undefined && hold.owner !== owner)?.hold;
     if (held !== undefined) {
       this.end(guard);
       throw new Postponed(held.promise);
     }
-    guard.hold = Promise.withResolvers();
+    guard.hold = { ...Promise.withResolvers<void>(), owner };
   }
 
   /** Lets the writers go on. */
@@ -101,6 +104,7 @@ export class KeyGuards {
   }
 
   #guardsOf(name: string): Iterable<KeyGuard> {
+    countWork(1);
     const named = this.#byKey.get(name) ?? NO_GUARDS;
     if (this.#withPrefixes.size === 0) return named;
     const key = keyOfQualified(name);
@@ -112,6 +116,7 @@ export class KeyGuards {
   /** Ends a guard that has been used or is no longer wanted. */
   end(guard: KeyGuard): void {
     for (const key of guard.keys) {
+      countWork(1);
       const guards = this.#byKey.get(key);
       if (guards?.delete(guard) === true && guards.size === 0) this.#byKey.delete(key);
     }
@@ -139,11 +144,11 @@ export class KeyGuards {
   }
 
   /** A key was written: guards of its value are broken, unless the unit is aborted. Postpones the unit if the key is held. */
-  noteWrite(bytes: Uint8Array, start: number, end: number, space: number): void {
+  noteWrite(bytes: Uint8Array, start: number, end: number, space: number, work: UnitWork): void {
     if (!this.areSome) return;
     const name = qualifiedKey(space, Buffer.from(bytes.subarray(start, end)).toString("latin1"));
     for (const guard of this.#guardsOf(name))
-      if (guard.hold !== undefined && !this.#used.includes(guard))
+      if (guard.hold !== undefined && guard.hold.owner !== work)
         throw new Postponed(guard.hold.promise);
     this.#written.push(name);
   }

@@ -19,6 +19,7 @@ const REFUSALS = [
 const GIVEN_UP = /^Too many Cluster redirections\. Last error: (?:ReplyError: )?/;
 
 export function isRefusal(message: string): boolean {
+  if (message.startsWith("ERR two writers ")) return true;
   const [word] = message.replace(GIVEN_UP, "").split(" ", 1);
   return REFUSALS.includes(word!);
 }

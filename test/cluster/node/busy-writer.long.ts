@@ -46,6 +46,50 @@ test("a writer answers a forwarded write of one long turn, in the same epoch", a
   expect(await field(writer, "dkv", "cluster_epoch"), logs()).toBe(epoch);
 });
 
+const SLOW_KEYS = Array<string>(4500).fill("slow");
+
+test.each([
+  ["PFCOUNT", [["PFCOUNT", ...SLOW_KEYS]], 0],
+  ["a handler without steps", [["EXISTS", ...SLOW_KEYS]], 0],
+  [
+    "the last step of a long transaction",
+    [
+      ["MULTI"],
+      ["PFCOUNT", ...SLOW_KEYS.slice(0, 99)],
+      ["INCR", "reports"],
+      ["EXISTS", ...SLOW_KEYS],
+      ["EXEC"],
+    ],
+    [0, 1, 0],
+  ],
+])(
+  "%s outlasts the writer timeout, and is answered in the same epoch",
+  async (_, requests, reply) => {
+    const writer = await writerOf(cluster);
+    const [replica] = await replicasOf(cluster);
+    const epoch = await field(writer, "dkv", "cluster_epoch");
+    expect((await replica!.pipeline(requests)).at(-1)).toEqual(reply);
+    expect(await field(writer, "dkv", "cluster_epoch"), logs()).toBe(epoch);
+  },
+);
+
+test("a transaction swaps in a hash beyond the limit of a write, and replicas have it", async () => {
+  const writer = await writerOf(cluster);
+  const [replica] = await replicasOf(cluster);
+  const value = "v".repeat(100_000);
+  for (let at = 0; at < 450; at++) await writer.ask("HSET", "next", `${at}`, value);
+  const swap = [
+    ["MULTI"],
+    ["INCR", "version"],
+    ["HSET", "next", "7", "late"],
+    ["RENAME", "next", "catalog"],
+    ["EXEC"],
+  ];
+  expect((await replica!.pipeline(swap)).at(-1)).toEqual([1, 0, "OK"]);
+  const reads = [["READONLY"], ["HMGET", "catalog", "7", "449"], ["EXISTS", "next"]];
+  expect(await replica!.pipeline(reads)).toEqual(["OK", ["late", value], 0]);
+});
+
 test("replicas that were stopped together keep their writer", async () => {
   const writer = await writerOf(cluster);
   const replicas = await replicasOf(cluster);

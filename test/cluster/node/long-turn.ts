@@ -1,4 +1,7 @@
-/** A preload: a unit that selects the key `busy:<ms>` takes that long, in steps as indexing does, but without using a core. */
+/**
+ * A preload: a unit that selects the key `busy:<ms>` takes that long, in steps as indexing does, but without using a core.
+ * The key `slow` takes a millisecond each time, and gives no sign of life.
+ */
 import { lookAtPassing } from "../../../src/base/memory/passing-buffer.ts";
 import { Store } from "../../../src/store/store.ts";
 
@@ -7,6 +10,7 @@ let hasRun = false;
 
 Store.prototype.select = function (...words) {
   const [bytes, start] = words;
+  if (Buffer.from(bytes.subarray(start, words[2])).toString() === "slow") Bun.sleepSync(1);
   const ms = /^busy:(\d+)/.exec(Buffer.from(bytes.subarray(start, start + 12)).toString())?.[1];
   if (ms !== undefined && !hasRun && this.replica === undefined) {
     hasRun = true;

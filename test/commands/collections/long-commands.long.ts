@@ -195,6 +195,94 @@ describe.skipIf(Bun.which("redis-server") === null)("commands on many elements",
     await expectSameResult();
   });
 
+  /** What comes before a unit, and its commands. Their results exceed the limit of a unit. */
+  const AFTER_WRITES = [
+    ["COPY h tmp", "INCR version; RENAME tmp out"],
+    ["COPY h tmp; COPY z out", "DEL out; RENAME tmp out; HSET out later 1"],
+    ["COPY h tmp; COPY z out", "INCR version; RENAME out old; RENAME tmp out; ZRANGE old 0 -1"],
+    [
+      "COPY h tmp",
+      "HSET tmp new 1 member:7 changed; HDEL tmp member:8; PEXPIREAT tmp 9000000000002; RENAME tmp out",
+    ],
+    ["COPY z tmp", "ZREMRANGEBYRANK tmp 5 40; RENAME tmp old; ZADD old 3 new; RENAME old out"],
+    ["PING", "ZUNIONSTORE tmp 2 z b; ZADD tmp 1 new; RENAME tmp out"],
+    ["PING", "ZUNIONSTORE tmp 2 z b; ZINCRBY tmp 5 member:2; ZINTERSTORE out 2 tmp a; DEL tmp"],
+    ["COPY z out", "ZADD out 7 new; ZREM out member:5; ZUNIONSTORE out 2 out b"],
+    ["COPY a tmp", "DEL tmp; ZUNIONSTORE out 2 tmp z"],
+    ["PING", `SADD tmp ${SOME}; ZRANGESTORE old z 0 1100; ZDIFFSTORE out 3 z tmp old`],
+    [
+      "COPY l tmp",
+      "SET w:5 changed; RPUSH tmp 5; SORT tmp GET w:* GET # GET # GET # GET # STORE out; SET w:5 3595",
+    ],
+    ["COPY z out", "ZADD out 7 new; ZREMRANGEBYRANK out 100 5000"],
+    ["PING", `INCR version; ${"COPY z out REPLACE; ZADD out 1 new; ".repeat(6)}ZCARD out`],
+  ];
+  const UNITS: Record<string, (lines: string[]) => string[]> = {
+    "a transaction": (lines) => ["MULTI", ...lines, "EXEC"],
+    "a script": (lines) => [
+      `EVAL return{${lines.map((line) => `redis.call('${line.replaceAll(" ", "','")}')`)}} 0`,
+    ],
+  };
+
+  for (const [kind, unitOf] of Object.entries(UNITS))
+    test.each(AFTER_WRITES.map(([before, lines]) => [lines!.slice(0, 70), before!, lines!]))(
+      `${kind} stores a large result after its writes: %s`,
+      async (_, before, lines) => {
+        await expectSame("DEL tmp old out", ...before.split("; "), ...unitOf(lines.split("; ")));
+        await ask(dkv, "COMPACT");
+        await expectSameResult();
+      },
+    );
+
+  test("a large result follows the writes of the script's last run", async () => {
+    const script = `local n=redis.call('get','round') redis.call('zadd','tmp',n,'member:1')
+      redis.call(unpack(ARGV)) return n`.replace(/\s+/g, "\t");
+    for (const command of ["ZUNIONSTORE out 1 tmp", "COPY tmp out REPLACE"]) {
+      await expectSame("COPY z tmp REPLACE", "SET round 5001");
+      const other = await RawConnection.open(port);
+      const prepare = store.prepare.bind(store);
+      using _prepare = spyOn(store, "prepare").mockImplementation((start, ...rest) =>
+        prepare(() => ask(other, "SET round 5002").then(start), ...rest),
+      );
+      expect(await ask(dkv, `EVAL ${script} 0 ${command}`)).toBe("5002");
+      expect(await ask(dkv, "ZSCORE out member:1")).toBe("5002");
+      other.close();
+    }
+  });
+
+  test("other clients never see the writes before a large result without that result", async () => {
+    await expectSame(
+      "COPY z tmp REPLACE",
+      "DEL out",
+      "MULTI",
+      "ZINCRBY tmp 0.25 member:1",
+      "ZINTERSTORE out 2 tmp z",
+    );
+    const check =
+      "assert((redis.call('zscore','tmp','member:1')%0.5==0)==(redis.call('exists','out')==0))";
+    expect(await whileWriting("EXEC", () => `EVAL ${check} 0`)).toEqual(await ask(redis, "EXEC"));
+  });
+
+  test("a transaction renames a large key that it and another client write", async () => {
+    await ask(dkv, "COPY z tmp REPLACE");
+    for (const line of ["MULTI", "ZADD tmp 1 own", "ZSCORE tmp hot", "RENAME tmp out"])
+      await ask(dkv, line);
+    const [, hot] = (await whileWriting("EXEC", (round) => `ZADD tmp ${round} hot`)) as string[];
+    expect(await ask(dkv, "ZMSCORE out own hot")).toEqual(["1", hot!]);
+  });
+
+  test("combinations of many keys have few of them open at once", async () => {
+    await expectSame("DEL tmp old out", "SADD tmp member:1 member:2 x", "SADD old member:2 y");
+    const keys = `${"tmp a ".repeat(200)}old`;
+    using opened = spyOn(store.collections, "set");
+    await expectSame(
+      `SINTER ${keys}`,
+      `ZINTER 401 ${keys} WITHSCORES`,
+      `SDIFF old ${"none ".repeat(99)}tmp`,
+    );
+    expect(new Set(opened.mock.results.map(({ value }) => value)).size).toBeLessThan(400);
+  });
+
   test.each(["a", "h", "l", "z"])("DUMP and RESTORE carry %s to Redis and from it", async (key) => {
     for (const [from, to] of [
       [dkv, redis],
@@ -266,7 +354,9 @@ describe.skipIf(Bun.which("redis-server") === null)("commands on many elements",
       "SETBIT short 120000 1",
       "PEXPIREAT short 9000000000000",
     );
-    expect(await run(dkv, [...changes, "COPY z out REPLACE"])).toStartWith("-OOM");
+    expect(
+      await run(dkv, [...changes, ...Array(20).fill(`SET out ${"x".repeat(30 * KIB)}`)]),
+    ).toStartWith("-OOM");
     await expectSame(...reads);
     const lines = [...changes.slice(0, 30), ...reads, ...changes, ...reads];
     expect(await run(dkv, lines)).toEqual(await run(redis, lines));
@@ -282,8 +372,16 @@ describe.skipIf(Bun.which("redis-server") === null)("commands on many elements",
     await ask(dkv, "DEL long");
   });
 
-  test("a result beyond the limit of a unit, after a write of its transaction, is refused as a whole", async () => {
-    for (const line of ["SET out old", "MULTI", "SET out new", "COPY z out REPLACE"])
+  test("a result beyond the limit of a unit, after FLUSHDB in its transaction, is refused as a whole", async () => {
+    for (const line of [
+      "SET out old",
+      "MULTI",
+      "SET out new",
+      "SELECT 9",
+      "FLUSHDB",
+      "SELECT 0",
+      "COPY z out DB 9",
+    ])
       await ask(dkv, line);
     expect(await ask(dkv, "EXEC")).toStartWith("-OOM the command, transaction or script writes");
     expect(await ask(dkv, "GET out")).toBe("old");

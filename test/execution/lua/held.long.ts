@@ -1,8 +1,9 @@
 /** Long commands in a plain cluster within this process: what happens beside a held unit, and that slices change nothing. */
 
 import { afterAll, afterEach, beforeAll, describe, expect, spyOn, test } from "bun:test";
+import { Refusal } from "../../../src/base/reply-errors.ts";
 import { WHOLE_READ_ARGUMENTS_MAX } from "../../../src/execution/command-parts.ts";
-import { TAKES_LONG } from "../../../src/execution/executor.ts";
+import { TAKES_LONG } from "../../../src/execution/command-steps.ts";
 import { HeldUnit } from "../../../src/execution/held-unit.ts";
 import { ReadWay } from "../../../src/lsm/table/read-pace.ts";
 import { COLD_READ } from "../../../src/store/units/interrupt.ts";
@@ -278,6 +279,24 @@ describe("while a script holds the store", () => {
     expect(await reply).toBe(":1");
   });
 
+  test.each(["returns", "stays silent"])(
+    "it stays open, and does not run again, while its quorum %s",
+    async (fate) => {
+      const { store, authority } = writer();
+      const { reply } = await hold(await connect(), INCREMENT);
+      using runs = spyOn(store.held, "take");
+      authority.admission = "no-replicas";
+      await go();
+      await holds("it waits", () => context().scripts.long?.client.heldSinceMs !== 0);
+      if (fate === "returns") authority.admission = "accept";
+      else cluster.clock.shiftMs += 6000;
+      expect(await reply).toStartWith(fate === "returns" ? ":1" : "-NOREPLICAS");
+      authority.admission = "accept";
+      expect(await ask("GET", "n")).toBe(fate === "returns" ? "1" : null);
+      expect(runs).not.toHaveBeenCalled();
+    },
+  );
+
   test("a change of the mode ends its connection, without its writes", async () => {
     const { reply } = await hold(await connect(), INCREMENT);
     for (const mode of ["sharded", "plain"] as const)
@@ -425,18 +444,54 @@ test("random programs with a slice after every call answer and write as their sh
   expect(pauses.mock.calls.length).toBeGreaterThan(7 * programs.length);
 });
 
+test("a step that is refused for its length leaves no write, and ends no other command", async () => {
+  const { store } = writer();
+  using _put = spyOn(store, "remove").mockImplementation(() => {
+    store.refuseStep(new Refusal("ERR too long"));
+    return false;
+  });
+  const requests = [["MULTI"], ["INCR", "n"], ["DEL", "a"], ["GET", "b"], ["EXEC"]];
+  expect(await lastReply(client, ...requests)).toBe("-ERR too long");
+  expect(await ask("DEL", "a")).toBe(0);
+  expect(await ask("GET", "n")).toBeNull();
+});
+
+test("jobs within a held unit pause, and keep the headers of their replies", async () => {
+  await ask("RPUSH", "list", ...numbered(MANY, (at) => [`${at}`]));
+  await ask("SETRANGE", "text", "2000000", "x");
+  const lines = [
+    ...[
+      "DEL copy",
+      "SET n 1",
+      "LRANGE list 0 -1",
+      "SORT list DESC",
+      "COPY list copy",
+      "LTRIM copy 9 99",
+    ],
+    ...["LRANGE copy 0 -1", "LPOS list 8999", "BITCOUNT text", "KEYS li*", "DUMP text", "DEL copy"],
+  ].map((line) => line.split(" "));
+  const script = `return {${lines.map((words) => `redis.call('${words.join("','")}')`)}}`;
+  let expected = `*${lines.length}`;
+  for (const words of lines) expected += `\r\n${await lastReply(client, words)}`;
+  using _due = spyOn(HeldUnit.prototype, "isDue").mockReturnValue(true);
+  const long = ["DEL", ...numbered(MANY, () => ["copy"])];
+  const replies = [
+    await lastReply(client, ["MULTI"], long, ...lines.slice(1), ["EXEC"]),
+    await lastReply(client, ["MULTI"], long, ["EVAL", script, "0"], ["EXEC"]),
+  ];
+  expect(replies.map((reply) => reply.endsWith(expected))).toEqual([true, true]);
+});
+
 test("digests of a large value in a transaction hold its memory, and only once", async () => {
   const length = 3 << 20;
   await ask("SETRANGE", "big", `${length - 1}`, "x");
-  const { strings, account } = writer().store;
-  const fold = strings.fold.bind(strings);
+  const { jobs, account } = writer().store;
+  const steps = jobs.steps.bind(jobs);
   const used: number[] = [];
-  using _fold = spyOn(strings, "fold").mockImplementation((keys, range, begin) =>
-    fold(keys, range, () => {
-      used.push(account.heldBytes);
-      return begin();
-    }),
-  );
+  using _steps = spyOn(jobs, "steps").mockImplementation((plan, caller) => {
+    used.push(account.heldBytes);
+    return steps(plan, caller);
+  });
   const digest = ["DIGEST", "big"];
   expect(await lastReply(client, ["MULTI"], digest, digest, digest, ["EXEC"])).toStartWith("*3");
   expect(new Set(used.map((bytes) => Math.floor(bytes / length)))).toEqual(new Set([1]));
@@ -668,10 +723,10 @@ test("held transactions with long replies take turns for memory, and give all of
 test("a held command that misses a block after prepared work leaves no result for the next one", async () => {
   await ask("SET", "bits", "a".repeat(3_000_000));
   const { store } = writer();
-  const fold = store.strings.fold.bind(store.strings);
+  const steps = store.jobs.steps.bind(store.jobs);
   let isCold = true;
-  using _fold = spyOn(store.strings, "fold").mockImplementation((...parts) => {
-    const result = fold(...parts);
+  using _steps = spyOn(store.jobs, "steps").mockImplementation(function* (...parts) {
+    const result = yield* steps(...parts);
     if (!isCold || !store.held.mayCommandWait) return result;
     isCold = false;
     throw COLD_READ;

@@ -43,7 +43,7 @@ export interface LinkKind {
 
 const UNKNOWN: Reply = { outcome: "unknown", value: null, movedTo: undefined, node: undefined };
 const REFUSALS =
-  /^-(MOVED|TRYAGAIN|CLUSTERDOWN|NOREPLICAS|MISCONF|CROSSSLOT|EXECABORT|OOM|READONLY|ERR the transaction is larger than|ERR a node of the cluster runs|ERR a member of a sorted set has) /;
+  /^-(MOVED|TRYAGAIN|CLUSTERDOWN|NOREPLICAS|MISCONF|CROSSSLOT|EXECABORT|OOM|READONLY|ERR two writers|ERR the transaction is larger than|ERR a node of the cluster runs|ERR a member of a sorted set has) /;
 
 export class ClientLink {
   readonly server: string;

@@ -29,7 +29,7 @@ import type { ReplicationOptions } from "../../../src/cluster/replication/option
 import { Config } from "../../../src/config/config.ts";
 import type { Users } from "../../../src/execution/access/users.ts";
 import type { Client } from "../../../src/execution/client.ts";
-import { TAKES_LONG } from "../../../src/execution/executor.ts";
+import { TAKES_LONG } from "../../../src/execution/command-steps.ts";
 import type { Authority } from "../../../src/execution/node-authority.ts";
 import type { Forwarder, RoutedNode } from "../../../src/routing/forward-unit.ts";
 import { openIndexes } from "../../../src/search/index/indexes.ts";

@@ -3,6 +3,8 @@
  *
  * Hot: job queues pack their options with it.
  */
+
+import { countWork } from "../../../base/progress.ts";
 import { Cell, LuaType } from "../lua-layout.ts";
 import { LuaFailure, type LuaLibrary, type LuaState, PlainFailure } from "../lua-state.ts";
 
@@ -77,6 +79,7 @@ const packTable = (lua: LuaState, table: number, depth: number): void => {
 };
 
 const packValue = (lua: LuaState, value: number, depth: number): void => {
+  countWork(1);
   const type = lua.typeOf(value);
   if (type === LuaType.STRING) {
     const length = lua.lengthOf(value);
@@ -112,6 +115,7 @@ class Unpacker {
 
   /** Reads one value into `target`. */
   read(target: number, depth: number): void {
+    countWork(1);
     const lua = this.#lua;
     if (depth > UNPACK_DEPTH_MAX) throw new LuaFailure(`stack overflow (${TOO_MANY})`);
     const marker = lua.bytes[this.#take(1)]!;

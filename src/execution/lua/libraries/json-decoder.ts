@@ -3,6 +3,8 @@
  *
  * JSON.parse cannot do this: strings are bytes, numbers are those of strtod, and an error names the token that was found.
  */
+
+import { countOffset, countWork } from "../../../base/progress.ts";
 import { Cell, LuaType } from "../lua-layout.ts";
 import { readShortNumber } from "../lua-numbers.ts";
 import { LuaFailure, type LuaState } from "../lua-state.ts";
@@ -104,8 +106,9 @@ export class JsonDecoder {
 
   /** Returns the name of the next token, or of its mistake. Its value is in Cell.VALUE. */
   #next(): string {
+    countWork(1);
     const { bytes } = this.#lua;
-    while (IS_SPACE[bytes[this.#at]!]) this.#at++;
+    while (IS_SPACE[bytes[this.#at]!]) countOffset(this.#at++);
     this.#tokenAt = this.#at;
     const byte = bytes[this.#at]!;
     if (byte === JsonByte.QUOTE) return this.#string();
@@ -169,6 +172,7 @@ export class JsonDecoder {
     let start = this.#at + 1;
     let at = start;
     for (let byte = bytes[at]; byte !== JsonByte.QUOTE; byte = bytes[++at]) {
+      countOffset(at);
       if (byte !== 0 && byte !== JsonByte.BACKSLASH) continue;
       lua.append(bytes, start, at);
       start = byte === 0 ? at : at + this.#unescape(at);
@@ -195,6 +199,7 @@ export class JsonDecoder {
 
   /** Appends what the escape at `at` stands for. Returns its length; 0 if it is invalid. */
   #unescape(at: number): number {
+    countWork(1);
     const lua = this.#lua;
     const byte = UNESCAPED[lua.bytes[at + 1]!]!;
     if (!Number.isNaN(byte)) {

@@ -1,4 +1,6 @@
 /** cjson.encode: appends a Lua value to the scratch memory as JSON. Bytes above 127 pass unchanged. */
+
+import { countOffset, countWork } from "../../../base/progress.ts";
 import { LuaType } from "../lua-layout.ts";
 import { appendNumber } from "../lua-numbers.ts";
 import { LuaFailure, type LuaState, typeName } from "../lua-state.ts";
@@ -49,6 +51,7 @@ export class JsonEncoder {
   }
 
   append(value: number, depth: number): void {
+    countWork(1);
     const lua = this.#lua;
     const type = lua.typeOf(value);
     if (type === LuaType.STRING) this.#string(value);
@@ -66,6 +69,7 @@ export class JsonEncoder {
     const end = start + lua.lengthOf(value);
     lua.appendByte(JsonByte.QUOTE);
     for (let at = start; at < end; at++) {
+      countOffset(at);
       const escaped = ESCAPES[bytes[at]!];
       if (escaped === undefined) continue;
       lua.append(bytes, start, at);

@@ -1,4 +1,6 @@
 /** string.format with integers of 64 bits. Lua's own has 32 in WebAssembly, too few for a time in milliseconds. */
+
+import { countOffset } from "../../../base/progress.ts";
 import { Cell } from "../lua-layout.ts";
 import { appendNumber, appendPrinted, toLong, toUnsignedLong } from "../lua-numbers.ts";
 import { LuaFailure, type LuaState } from "../lua-state.ts";
@@ -72,6 +74,7 @@ export function format(lua: LuaState): number {
   const end = at + lua.lengthOf(text);
   lua.scratchLength = 0;
   for (let index = 1; at < end; at++) {
+    countOffset(at);
     if (bytes[at] !== PERCENT || bytes[++at] === PERCENT) {
       lua.appendByte(bytes[at]!);
       continue;

@@ -2,6 +2,8 @@
  * The library `struct`: values as C lays them out on x86-64
  * (https://redis.io/docs/latest/develop/programmability/lua-api/#struct-library).
  */
+
+import { countWork } from "../../../base/progress.ts";
 import { toLong, toUnsignedLong } from "../lua-numbers.ts";
 import { LuaFailure, type LuaLibrary, type LuaState } from "../lua-state.ts";
 
@@ -50,6 +52,7 @@ function* fieldsOf(format: string, beforeOption?: () => void): Generator<Field> 
   let isBigEndian = false;
   let alignmentMax = 1;
   for (const [option] of format.matchAll(/[iIc!]\d*|[^ ]/g)) {
+    countWork(1);
     const letter = option[0]!;
     if (!/[iIc]/.test(letter)) beforeOption?.();
     if (letter === "<" || letter === ">") isBigEndian = letter === ">";

@@ -11,6 +11,7 @@
  * Hot: open and save allocate nothing, unless the collection changes its form.
  */
 import { freeBuffer } from "../../../base/memory/slab-pool.ts";
+import { countWork } from "../../../base/progress.ts";
 import { ANY_SIZE_FORMAT } from "../../../base/record/formats.ts";
 import { orderHash } from "../../../base/record/order-hash.ts";
 import { RecordType } from "../../../base/record/record.ts";
@@ -283,8 +284,8 @@ class KeyRecord {
 
   /** A seed for the hash of names. Clients must not know which names share a page. */
   newSeed(): number {
-    const { nextSequence, secret } = this.#records;
-    return orderHash(this.#bytes, this.#start, this.#end, nextSequence | 0, secret);
+    const { salt, secret } = this.#records;
+    return orderHash(this.#bytes, this.#start, this.#end, salt() | 0, secret);
   }
 }
 
@@ -473,6 +474,7 @@ export abstract class Collection {
 
   /** Before the first change. */
   protected edit(): void {
+    countWork(1);
     if (this.root !== undefined || this.page.bytes === this.#scratch) return;
     this.page.moveTo(this.#memory(), 0);
     this.page.noteChanges(this.#key.beginChange());

@@ -53,6 +53,10 @@ class Pool<T extends Collection> {
     return object;
   }
 
+  giveBack(object: Collection): void {
+    if (this.#used > 0 && this.#objects[this.#used - 1] === object) this.#used--;
+  }
+
   release(): void {
     if (this.#used === 0) return;
     this.#used = 0;
@@ -99,6 +103,14 @@ export class Collections {
     this.#lists.release();
     this.#sets.release();
     this.#sortedSets.release();
+  }
+
+  /** Lets the next key have the object that was opened last. Otherwise a command needs one for each of its keys. */
+  giveBack(collection: Collection): void {
+    this.#hashes.giveBack(collection);
+    this.#lists.giveBack(collection);
+    this.#sets.giveBack(collection);
+    this.#sortedSets.giveBack(collection);
   }
 
   /** The selected key as a hash; an empty one if it does not exist. Throws WRONG_TYPE, as the others do. */

@@ -8,6 +8,7 @@
  */
 import { copyBytes, wordAt } from "../../../base/bytes/bytes.ts";
 import { notePassing } from "../../../base/memory/passing-buffer.ts";
+import { countWork } from "../../../base/progress.ts";
 import { CommandError } from "../../../base/reply-errors.ts";
 import { ANY_WORD, NOT_PATCHED } from "../../records/patches.ts";
 import { NO_BYTES, NO_ROOM, PAGE_BYTES_MAX, Page, type PageContent } from "./page.ts";
@@ -258,6 +259,7 @@ export class Parts {
   }
 
   #known(number: number): Part | undefined {
+    countWork(1);
     const part = this.#atHand[this.#placeOf(number)]!;
     return part.number === number && part.era === this.#era ? part : this.#changedPart(number);
   }

@@ -5,16 +5,14 @@
 import { CHUNK_BYTES, RecordType } from "../../../base/record/record.ts";
 import type { RecordView } from "../../../lsm/keys/order-key.ts";
 import type { Records } from "../../records/records.ts";
-import type { KeyGuard } from "../../units/key-guards.ts";
 import { admitLarge, type LargeHost, takeLarge } from "../../units/large-hold.ts";
-import { PiecesFold } from "./pieces-fold.ts";
-import { type Fold, type StagedValue, SYNC_BYTES_MAX, type Values } from "./values.ts";
+import { type ByteRange, type StagedValue, SYNC_BYTES_MAX, type Values } from "./values.ts";
 
 /** What strings need of the store. */
 interface StringsHost extends LargeHost {
   readonly found: RecordView;
   readonly unitBytesMax: number;
-  prepare<T>(start: () => Promise<T>, kind: string, before?: () => void): T;
+  readonly jobs: { copyString(key: Buffer, range: ByteRange): readonly Buffer[] };
 }
 
 /** Share of a unit's limit up to which it writes large values itself if it must. The rest is for the headers of their chunks. */
@@ -68,57 +66,9 @@ export class Strings {
 
   /** As pieces(), for bytes [from, to). Needs memory only for those. */
   longRange(from: number, to: number): readonly Buffer[] {
-    const length = to - from;
-    const { slabs } = this.#store.account;
-    const key = this.#records.copySelectedKey();
-    if (this.#records.hasWrites) takeLarge(this.#store.account, this.#store.work, length);
-    else admitLarge(this.#store, length);
-    const isPrepared = !this.#isAtOnce;
-    const fold = this.#fold("pieces", [key], { from, to }, () => new PiecesFold(slabs));
-    this.#store.work.own(fold.giveAway(), isPrepared);
-    return fold.pieces;
-  }
-
-  /** Whether the unit cannot wait for a value: it has written, or it has waited enough. */
-  get #isAtOnce(): boolean {
-    return this.#records.hasWrites || this.#store.hasWaitedEnough;
-  }
-
-  /**
-   * Passes bytes [from, to) of the keys' values to a fold, slice by slice over several turns, and returns the fold. Starts
-   * again if one of the values is written meanwhile. Selects another key.
-   *
-   * A unit that has written already, as EXEC may, folds within one turn: its own writes are visible to no other unit.
-   * REQUIRES: the command's arguments and the values of `keys` decide what `begin` returns.
-   */
-  fold<T extends Fold>(
-    keys: readonly Buffer[],
-    range: { from: number; to: number },
-    begin: () => T,
-  ): T {
-    return this.#fold("fold", keys, range, begin);
-  }
-
-  #fold<T extends Fold>(
-    purpose: string,
-    keys: readonly Buffer[],
-    range: { from: number; to: number },
-    begin: () => T,
-  ): T {
-    if (this.#isAtOnce) {
-      const fold = begin();
-      this.#values.foldNow(keys, range, fold);
-      return fold;
-    }
-    const names = JSON.stringify(keys.map((key) => key.toString("latin1")));
-    const kind = `${purpose} ${this.#records.space} ${range.from} ${range.to} ${names}`;
-    let guard: KeyGuard;
-    // The guard begins now: the fold rests on the lengths that this run of the unit has seen.
-    const watch = (): void => {
-      guard = this.#values.beginGuard(keys);
-    };
-    const start = () => this.#values.fold(guard, keys, range, begin());
-    return this.#values.guards.unbroken(() => this.#store.prepare(start, kind, watch)).fold;
+    if (this.#records.hasWrites) takeLarge(this.#store.account, this.#store.work, to - from);
+    else admitLarge(this.#store, to - from);
+    return this.#store.jobs.copyString(this.#records.copySelectedKey(), { from, to });
   }
 
   /** Writes value[start, end) for the selected key. `expiry` is in milliseconds since the epoch; 0 means never. Hot. */

@@ -10,7 +10,6 @@
 import { assert } from "../../../base/assert.ts";
 import { copyBytes, uint48At } from "../../../base/bytes/bytes.ts";
 import { chainChecksum } from "../../../base/bytes/checksum.ts";
-import { freeBuffer } from "../../../base/memory/slab-pool.ts";
 import { CHUNK_BYTES, CHUNKED_VALUE_BYTES, RecordType } from "../../../base/record/record.ts";
 import { qualifiedKey } from "../../../base/slots/database.ts";
 import { namedVersion } from "../../../lsm/keys/chunk-filter.ts";
@@ -22,29 +21,15 @@ import { type FurtherKeys, type KeyGuard, KeyGuards } from "../../units/key-guar
 
 /** Longer values are moved in slices of this size, one per turn of the event loop. */
 export const SYNC_BYTES_MAX = 1 << 20;
-/** Most values that a fold gets in one turn, however short they are. */
-const FOLDED_PER_TURN_MAX = 1024;
 /** Unused chunks that one unit empties. With the longest key they fit a segment of any size. */
 const EMPTIED_PER_UNIT = 8;
 const NO_BYTES = Buffer.alloc(0);
 const TWO_32 = 0x1_0000_0000;
-/** Computes a result from values. It gets their bytes slice by slice, one value after the other. */
-export interface Fold {
-  /** Takes bytes of a value from `at` on, at most SYNC_BYTES_MAX. Borrows them. Returns false if it needs no more. */
-  take(slice: Buffer, at: number): boolean;
-  /** Called if a value has changed meanwhile. Frees what the fold holds. */
-  discard?(): void;
-}
 
-interface Slice {
-  readonly bytes: Buffer;
-  readonly at: number;
-}
-
-/** Byte `at` of the value of keys[index]. */
-interface Place {
-  readonly index: number;
-  readonly at: number;
+/** Bytes [from, to) of a value. */
+export interface ByteRange {
+  readonly from: number;
+  readonly to: number;
 }
 
 /** The chunks that have been staged so far, and the checksum of their pieces. */
@@ -64,17 +49,9 @@ export interface StagedValue {
   onBroken(): void;
 }
 
-export interface FoldedValues<T> {
-  readonly guard: KeyGuard;
-  readonly fold: T;
-  abandon(): void;
-}
-
 export interface ValueEffects {
   /** Runs `action` as a unit of its own. Repeats it after each interrupt. */
   runUnit(action: () => void): Promise<void>;
-  /** Resolves in a later turn. */
-  nextTurn(): Promise<void>;
   /** Called after `bytes` of a large value have gone to the log. Resolves in a later turn, when there is room for more. */
   logRoom(bytes: number): Promise<void>;
   /** Makes the store report writes to `guards` for as long as there are any. */
@@ -129,7 +106,7 @@ export class Values {
   }
 
   /** Copies bytes [from, to) of the selected key's value, whose record `found` shows, to target at `at`. */
-  read(found: RecordView, range: { from: number; to: number }, target: Buffer, at: number): void {
+  read(found: RecordView, range: ByteRange, target: Buffer, at: number): void {
     const { from, to } = range;
     if (found.type === RecordType.VALUE) {
       copyBytes(found.bytes, found.valueStart + from, found.valueStart + to, target, at);
@@ -260,59 +237,6 @@ export class Values {
     this.#records.parts.selectKey();
   }
 
-  /** Passes bytes [from, to) of the keys' values to a fold, over several turns. `guard` has the keys. */
-  async fold<T extends Fold>(
-    guard: KeyGuard,
-    keys: readonly Buffer[],
-    range: { from: number; to: number },
-    fold: T,
-  ): Promise<FoldedValues<T>> {
-    const abandon = () => {
-      this.guards.end(guard);
-      fold.discard?.();
-    };
-    try {
-      await this.#foldInTurns(guard, keys, range, fold);
-    } catch (error) {
-      abandon();
-      throw error;
-    }
-    if (guard.isBroken) fold.discard?.();
-    return { guard, fold, abandon };
-  }
-
-  async #foldInTurns(
-    guard: KeyGuard,
-    keys: readonly Buffer[],
-    range: { from: number; to: number },
-    fold: Fold,
-  ): Promise<void> {
-    const scratch = Buffer.allocUnsafeSlow(SYNC_BYTES_MAX);
-    let place: Place = { index: 0, at: range.from };
-    while (place.index < keys.length && !guard.isBroken) {
-      let turn = { slices: [] as Slice[], next: place };
-      await this.#effects.runUnit(() => {
-        this.#records.space = guard.space;
-        turn = this.#slices(keys, range, place, scratch);
-      });
-      if (!turn.slices.every(({ bytes, at }) => fold.take(bytes, at))) break;
-      place = turn.next;
-      await this.#effects.nextTurn();
-    }
-    freeBuffer(scratch);
-  }
-
-  /** Does the same at once, with the values that the open unit sees. Selects the last key. */
-  foldNow(keys: readonly Buffer[], range: { from: number; to: number }, fold: Fold): void {
-    const scratch = Buffer.allocUnsafeSlow(SYNC_BYTES_MAX);
-    let place: Place = { index: 0, at: range.from };
-    while (place.index < keys.length) {
-      const { slices, next } = this.#slices(keys, range, place, scratch);
-      if (!slices.every(({ bytes, at }) => fold.take(bytes, at))) return;
-      place = next;
-    }
-  }
-
   /** Begins to watch keys for writes. */
   beginGuard(
     keys: readonly Buffer[],
@@ -360,36 +284,6 @@ export class Values {
     if (filled > 0) await write(filled);
   }
 
-  /** What comes from `place` on of bytes [from, to) of the keys' values, as much as `scratch` holds. */
-  #slices(
-    keys: readonly Buffer[],
-    { from, to }: { readonly from: number; readonly to: number },
-    place: Place,
-    scratch: Buffer,
-  ): { slices: Slice[]; next: Place } {
-    const view = new RecordView();
-    const slices: Slice[] = [];
-    const last = Math.min(keys.length, place.index + FOLDED_PER_TURN_MAX);
-    let { index, at } = place;
-    for (let filled = 0; index < last && filled < scratch.length; ) {
-      const key = keys[index]!;
-      this.#records.select(key, 0, key.length);
-      const isLive = this.#records.find(view) && isLiveType(view.type);
-      const end = isLive ? Math.min(to, this.length(view)) : 0;
-      const count = Math.min(end - at, scratch.length - filled);
-      if (count > 0) {
-        this.read(view, { from: at, to: at + count }, scratch, filled);
-        slices.push({ bytes: scratch.subarray(filled, filled + count), at });
-        filled += count;
-        at += count;
-      }
-      if (at < end) continue;
-      index++;
-      at = from;
-    }
-    return { slices, next: { index, at } };
-  }
-
   #patchChunks(
     version: number,
     offset: number,
@@ -432,7 +326,7 @@ export class Values {
 
   #readChunk(
     chunk: { version: number; index: number },
-    range: { from: number; to: number },
+    range: ByteRange,
     target: Buffer,
     at: number,
   ): void {

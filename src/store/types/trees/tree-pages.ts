@@ -12,6 +12,7 @@
  */
 import { assert } from "../../../base/assert.ts";
 import { wordAt } from "../../../base/bytes/bytes.ts";
+import { countWork } from "../../../base/progress.ts";
 import { Refusal } from "../../../base/reply-errors.ts";
 import { optionalParts, refuseMoreParts } from "../../records/long-keys.ts";
 import type { Records } from "../../records/records.ts";
@@ -202,6 +203,7 @@ export class TreePages {
   }
 
   #slotOf(number: number, isFree: boolean): Slot {
+    countWork(1);
     const hint = this.#hints[number & HINT_MASK]!;
     const isHinted = hint < this.#slotsUsed && this.#slots[hint]!.number === number;
     const slot = isHinted ? this.#slots[hint]! : this.#search(number, isFree);

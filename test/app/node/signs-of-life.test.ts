@@ -1,0 +1,34 @@
+/** When progress becomes heartbeats, and when a step is refused for its length. */
+import { expect, test } from "bun:test";
+import { giveSignsOfLife } from "../../../src/app/node/signs-of-life.ts";
+import { countWork } from "../../../src/base/progress.ts";
+
+/** Works for `count` times `gapMs`. Returns the number of heartbeats, and the times of the refusals. */
+function run(count: number, gapMs: number, ends?: "turn" | "unit") {
+  const seen = { signs: 0, refusals: [] as number[] };
+  const immediates: (() => void)[] = [];
+  let nowMs = 0;
+  let work = {};
+  const stop = giveSignsOfLife(
+    { monotonicMs: () => nowMs, immediate: (action) => immediates.push(action) },
+    { showLife: () => seen.signs++, work: () => work, refuseStep: () => seen.refusals.push(nowMs) },
+  );
+  for (let left = count; left > 0; left--) {
+    nowMs += gapMs;
+    countWork(1000);
+    if (ends === "unit") work = {};
+    if (ends === "turn") for (const action of immediates.splice(0)) action();
+  }
+  stop();
+  return seen;
+}
+
+test("a step has heartbeats, and is refused before they end", () => {
+  expect(run(29_000, 1)).toEqual({ signs: 2900, refusals: [25_010] });
+});
+
+test("turns, units and pauses of the process do not add up to a long step", () => {
+  expect(run(600, 100, "turn").refusals).toEqual([]);
+  expect(run(600, 100, "unit").refusals).toEqual([]);
+  expect(run(3, 60_000).refusals).toEqual([]);
+});
