@@ -62,6 +62,10 @@ const CAMPAIGNS = {
     about: "Java and Go libraries through failovers; needs a JDK, Maven and Go",
     run: () => run("clients.mjs"),
   },
+  sweep: {
+    about: "every command at its limits, on three nodes that must keep their primary",
+    run: () => run("bun.mjs", ["test/commands/sweep/main.ts"]),
+  },
   workers: {
     about: "Sidekiq, Celery and BullMQ through failovers",
     run: () => run("workers.mjs"),

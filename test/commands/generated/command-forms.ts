@@ -15,6 +15,8 @@ export interface Word {
   readonly kind: "key" | "token" | "value";
   /** Its argument in the grammar: a path of indexes. */
   readonly path: string;
+  /** The name of that argument, for a value. */
+  readonly name?: string;
 }
 
 export interface Form {
@@ -114,12 +116,12 @@ class FormWriter {
   readonly words: Word[] = [];
   readonly #spec: CommandSpec;
   readonly #options: readonly string[];
-  readonly #isRepeated: boolean;
+  readonly #times: number;
 
-  constructor(spec: CommandSpec, options: readonly string[], isRepeated: boolean) {
+  constructor(spec: CommandSpec, options: readonly string[], times: number) {
     this.#spec = spec;
     this.#options = options;
-    this.#isRepeated = isRepeated;
+    this.#times = times;
     for (const text of spec.name.split("|")) this.words.push({ text, kind: "token", path: "" });
     this.#addAll(GRAMMARS.get(spec.name) ?? [], "");
     // dkv's own commands and some of Redis's have no grammar: they get numbers, one more if they take more.
@@ -143,11 +145,11 @@ class FormWriter {
   }
 
   #addTimes(argument: Argument, path: string): void {
-    const isTwice = this.#isRepeated && this.#options.includes(path);
+    const times = this.#options.includes(path) ? this.#times : 1;
     // The token of a list stands once, before all its elements.
     const isList =
       argument.flags?.includes("multiple") && !argument.flags.includes("multiple_token");
-    for (let time = 0; time < (isTwice ? 2 : 1); time++) {
+    for (let time = 0; time < times; time++) {
       if (argument.token !== undefined && !(isList && time > 0))
         this.words.push({ text: argument.token, kind: "token", path });
       this.#add(argument, path);
@@ -166,7 +168,7 @@ class FormWriter {
       const text = isTarget || hasSource ? OTHER_KEY : FIRST_KEY;
       this.words.push({ text, kind: "key", path });
     } else if (type !== "pure-token") {
-      this.words.push({ text: this.#valueOf(type, name), kind: "value", path });
+      this.words.push({ text: this.#valueOf(type, name), kind: "value", path, name });
     }
   }
 
@@ -198,7 +200,7 @@ export function formsOf(spec: CommandSpec): Form[] {
     : optionsOf(GRAMMARS.get(spec.name) ?? []);
   const pairs = options.flatMap((one, at) => options.slice(at + 1).map((other) => [one, other]));
   const form = (chosen: readonly string[], isRepeated: boolean): Form => ({
-    words: new FormWriter(spec, chosen, isRepeated).words,
+    words: new FormWriter(spec, chosen, isRepeated ? 2 : 1).words,
     options: chosen,
     isRepeated,
   });
@@ -210,6 +212,22 @@ export function formsOf(spec: CommandSpec): Form[] {
   ];
   const texts = forms.map(({ words }) => words.map(({ text }) => text).join("\0"));
   return forms.filter((_, at) => texts.indexOf(texts[at]!) === at);
+}
+
+function listsOf(list: readonly Argument[], parent = ""): string[] {
+  return list.flatMap(({ flags, arguments: inner = [] }, index) => {
+    const path = `${parent}.${index}`;
+    return flags?.includes("multiple") ? [path] : listsOf(inner, path);
+  });
+}
+
+/** Returns a function for each list in the grammar of a command. It makes the request with so many items in that list. */
+export function listFormsOf(spec: CommandSpec): ((items: number) => Form)[] {
+  return listsOf(GRAMMARS.get(spec.name) ?? []).map((path) => (items) => ({
+    words: new FormWriter(spec, [path], items).words,
+    options: [path],
+    isRepeated: true,
+  }));
 }
 
 /** Whether the form is there for this word. */
