@@ -64,7 +64,7 @@ export interface ViewParts {
 export class IndexView {
   readonly index: SearchIndex;
   readonly memory: QueryMemory;
-  /** The documents that have been written since the view was made, or have expired fields. */
+  /** The documents that have been written or have expired since the view was made, or have expired fields. */
   readonly changed: ChangedDocuments;
   readonly caches: IndexCaches;
   /** The numbers that had been given out when the view was made. */
@@ -76,6 +76,10 @@ export class IndexView {
   readonly #quietUntilMs: number;
   readonly #hasGaps: boolean;
   readonly #held = new Map<string, Postings>();
+  /** Each document that has expired up to this time, or has a field that has, is hidden or changed. */
+  #followedMs: number;
+  /** Where followClock() continues if one step was not enough. */
+  readonly #expiryScans = new Map<TermKind, string>();
   #heldBytes = 0;
   #changedBytes = 0;
   #borrowed: Buffer | undefined = undefined;
@@ -92,6 +96,7 @@ export class IndexView {
     this.#hasGaps = root.count < root.numbersGiven;
     this.#startMs = parts.store.nowMs;
     this.#quietUntilMs = this.caches.quietUntilMs;
+    this.#followedMs = this.#quietUntilMs < 0 ? -1 : Math.max(this.#startMs, this.#quietUntilMs - 1);
     this.changed = new ChangedDocuments(root.numbersGiven);
     this.index.followers.add(this.changed);
   }
@@ -123,18 +128,34 @@ export class IndexView {
     return this.index.open();
   }
 
+  /** Notes some of the documents that have expired during the query as changed. Called at the start of a step that asks isIntact(). */
+  followClock(): void {
+    const { nowMs } = this.#parts.store;
+    if (nowMs <= this.#followedMs || this.#quietUntilMs < 0) return;
+    const { postings } = this.open();
+    const scans = this.#expiryScans;
+    let hasMore = false;
+    for (const kind of [TermKind.EXPIRY, TermKind.FIELD_EXPIRY]) {
+      const range = numberRange(kind, 0, this.#followedMs + 1, nowMs);
+      const { next } = postings.scan(range, scans.get(kind), STEP_ITEMS, this.changed);
+      if (next === undefined) continue;
+      scans.set(kind, next);
+      hasMore = true;
+    }
+    if (hasMore) return;
+    scans.clear();
+    this.#followedMs = nowMs;
+  }
+
   /** Returns true if a match is as it was found, and cannot have expired since. Its head need not be read then. */
   isIntact(document: number): boolean {
-    const { nowMs } = this.#parts.store;
-    const isInTime =
-      nowMs < this.#quietUntilMs || (nowMs === this.#startMs && this.#quietUntilMs >= 0);
-    return isInTime && !this.changed.has(document);
+    return this.#parts.store.nowMs <= this.#followedMs && !this.changed.has(document);
   }
 
   /** Reads members from `place` on into the batch. Returns how many come before the first changed one. */
   readUnchanged(set: DocumentSet, place: number, most?: number): number {
     if (!this.hasChanges) return set.read(place, BATCH.documents, most);
-    const count = set.read(place, BATCH.documents, STEP_ITEMS);
+    const count = set.read(place, BATCH.documents, most ?? STEP_ITEMS);
     let at = 0;
     while (at < count && !this.changed.has(BATCH.documents[at]!)) at++;
     return at;

@@ -183,6 +183,7 @@ class Selector implements RankerParts {
     const { documents } = BATCH;
     let { offset: place, count: left } = this.#selection;
     const passSome = (): void => {
+      this.view.followClock();
       const count = this.matches.read(place, documents, Math.min(left, STEP_ROWS));
       for (let at = 0, share = 0; at < count && share < 1; at++, place++) {
         const document = documents[at]!;
@@ -197,6 +198,7 @@ class Selector implements RankerParts {
       }
     };
     const passBatch = (): void => {
+      this.view.followClock();
       const count = this.view.readUnchanged(this.matches, place, BATCH_ROWS);
       const batch = this.view.isIntact(documents[0]!)
         ? this.#fields.cachedBatch(documents, count)
@@ -245,6 +247,7 @@ class Selector implements RankerParts {
     let isFinal = false;
     let at = offset - skipped;
     const readSome = (): void => {
+      this.view.followClock();
       for (let share = 0; at < matches.length && !isFinal && share < 1; at++) {
         const match = matches[at]!;
         const read = this.#rankedRowOf(match, order);
