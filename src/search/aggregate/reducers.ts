@@ -84,17 +84,19 @@ function combining(property: string, combine: (one: number, other: number) => nu
   };
 }
 
-/** The standard deviation of a sample, by Welford's method. */
+/** The standard deviation of a sample, by Welford's method. It counts from the first number: the mean of large ones would be rounded. */
 function deviation(property: string): Reducer {
   return () => {
     let count = 0;
+    let first = 0;
     let mean = 0;
     let squares = 0;
     return {
       add: onNumbers(property, (number) => {
-        const difference = number - mean;
+        if (count === 0) first = number;
+        const difference = number - first - mean;
         mean += difference / ++count;
-        squares += difference * (number - mean);
+        squares += difference * (number - first - mean);
       }),
       result: () => (count > 1 ? Math.sqrt(squares / (count - 1)) : 0),
     };
