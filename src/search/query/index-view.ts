@@ -96,7 +96,8 @@ export class IndexView {
     this.#hasGaps = root.count < root.numbersGiven;
     this.#startMs = parts.store.nowMs;
     this.#quietUntilMs = this.caches.quietUntilMs;
-    this.#followedMs = this.#quietUntilMs < 0 ? -1 : Math.max(this.#startMs, this.#quietUntilMs - 1);
+    this.#followedMs =
+      this.#quietUntilMs < 0 ? -1 : Math.max(this.#startMs, this.#quietUntilMs - 1);
     this.changed = new ChangedDocuments(root.numbersGiven);
     this.index.followers.add(this.changed);
   }
