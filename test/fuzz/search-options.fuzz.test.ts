@@ -5,6 +5,7 @@ import { MemoryAccount } from "../../src/base/memory/memory-account.ts";
 import { CommandError } from "../../src/base/reply-errors.ts";
 import { parseDefinition } from "../../src/commands/search/schema.ts";
 import { AggregatePlan } from "../../src/search/aggregate/aggregate-plan.ts";
+import { HybridPlan } from "../../src/search/aggregate/hybrid-plan.ts";
 import { Excerpts } from "../../src/search/plans/excerpts.ts";
 import { explainQuery } from "../../src/search/plans/explanation.ts";
 import { SearchArguments } from "../../src/search/plans/search-arguments.ts";
@@ -39,6 +40,11 @@ test.each<[string, string, (words: string[], query: string) => void]>([
     "FT.AGGREGATE",
     `${COMMON} WITHCURSOR COUNT 5 MAXIDLE 9 LOAD 1 n`,
     (words, query) => new AggregatePlan(new SearchArguments([query, ...words]), DEFINITION),
+  ],
+  [
+    "FT.HYBRID",
+    `YIELD_SCORE_AS t VSIM @v $origin KNN 2 K 3 FILTER 1 walk COMBINE LINEAR 4 ALPHA 1 WINDOW 5 LOAD 1 n SORTBY 1 @t ${COMMON}`,
+    (words, query) => new HybridPlan(new SearchArguments(["SEARCH", query, ...words]), DEFINITION),
   ],
   [
     "FT.CREATE",

@@ -96,6 +96,35 @@ function randomWrite(random: SimRandom): Command[] {
   ];
 }
 
+/** Only the vectors have a weight, and the window has room for all documents. So ties do not matter. */
+function hybridQuestion(index: IndexName, [x, y]: number[], radius: number): Question {
+  const options = `RANGE 2 RADIUS ${radius} FILTER -@tags:{a} COMBINE LINEAR 6 ALPHA 0 BETA 1 WINDOW 999 LIMIT 0 999`;
+  return {
+    command: [
+      "FT.HYBRID",
+      index,
+      "SEARCH",
+      "talk",
+      "VSIM",
+      "@v",
+      blobOf([x!, y!]),
+      ...options.split(" "),
+    ],
+    expected: (documents) =>
+      documents
+        .flatMap(([key, { text = "", tags = "", v }]) => {
+          const distance = v === undefined ? Infinity : (v[0]! - x!) ** 2 + (v[1]! - y!) ** 2;
+          const score =
+            distance <= radius && !tags.split(",").includes("a") ? 1 / (1 + distance) : 0;
+          return score > 0 || text.includes("talk")
+            ? [["__key", key, "__score", `${Number(score.toPrecision(12))}`]]
+            : [];
+        })
+        .sort(),
+    shown: (reply) => (reply[3] as ReplyValue[]).sort(),
+  };
+}
+
 function randomQuestion(random: SimRandom, index: IndexName): Question {
   const { text, matches } = randomQuery(random);
   const [x, y] = randomVector(random) as [number, number];
@@ -112,6 +141,13 @@ function randomQuestion(random: SimRandom, index: IndexName): Question {
   ];
   const isIndexed = ({ n }: PlainDocument) =>
     typeof n !== "string" && (index === "HASH" || n !== 3);
+  if (random.chance(1 / 6)) {
+    const hybrid = hybridQuestion(index, [x, y], 500 * count + 0.5);
+    return {
+      ...hybrid,
+      expected: (all) => hybrid.expected(all.filter(([, each]) => isIndexed(each))),
+    };
+  }
   const numberOf = ([, { n }]: Documents[number]) => Number(n ?? -1e300);
   const { expected, ...question } = random.pick<Question>([
     {

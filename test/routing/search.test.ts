@@ -88,6 +88,33 @@ test("beside a node of 0.7.0, all sets give scores and JSON values as that node 
   expect(replies).toEqual([standard!, unranked!, asText, asText]);
 });
 
+const HYBRID =
+  "FT.HYBRID fused SEARCH x SCORER DISMAX VSIM @v AAAA COMBINE RRF 4 CONSTANT 0 WINDOW 2 LOAD 2 v __score";
+
+test("FT.HYBRID ranks each side over all sets", async () => {
+  const writes = ["t x v AAAA", "t x,x,x v BAAA", "t x,x v CAAA", "t x v DAAA"].map(
+    (fields, at) => `HSET ${fixture.cluster.keyOf(at % 2, 0, `f:${at}`)} ${fields}`,
+  );
+  await ask(
+    client,
+    "FT.CREATE fused PREFIX 1 f: SCHEMA t TEXT v VECTOR FLAT 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2",
+    ...writes,
+  );
+  const [reply] = await ask(client, HYBRID);
+  expect(reply!.replace(/\r\n([$*]\d+\r\n)*/g, " ")).toContain(
+    ":3 +results v BAAA __score 1.5 v AAAA __score 1 v CAAA __score 0.5 +warnings",
+  );
+});
+
+test("a set of 0.9.0 refuses FT.HYBRID by its name", async () => {
+  const { keys } = fixture.cluster.writer(0).server.context.cluster!;
+  const askSets = keys.askSets.bind(keys);
+  using _ = spyOn(keys, "askSets").mockImplementation((asker, [name, question], count) =>
+    askSets(asker, [name!, `${question}`.replace('"hybrid"', '"unknown"')], count),
+  );
+  expect(await ask(client, HYBRID)).toEqual(["-Unknown argument `FT.HYBRID`\r\n"]);
+});
+
 test("FT.TAGVALS has the tags of all sets, each once", async () => {
   const writes = [0, 1].map((set) => `HSET ${fixture.cluster.keyOf(set, 0, "t:")} t a,${set}`);
   await ask(client, "FT.CREATE tagged PREFIX 1 t: SCHEMA t TAG", ...writes);

@@ -45,6 +45,8 @@ export interface RowsQuestion {
   readonly readsValues?: true;
   /** The field of FT.TAGVALS. A node of 0.7.0 ignores it, and answers the words. */
   readonly tagField?: string;
+  /** The arguments of FT.HYBRID, and the number of one of its selections. A node of 0.9.0 ignores it, too. */
+  readonly hybrid?: { readonly words: readonly string[]; readonly side: number };
 }
 
 export type SetChange = { readonly entries: IndexCatalog } | { readonly emptiedIndex: string };

@@ -9,7 +9,7 @@ import { encodeMessage, requireNode } from "../shared/set-questions.ts";
 import { cursorCommand } from "./cursors.ts";
 import { changeSet, DEFINITION_HANDLERS } from "./definitions.ts";
 import { aliasList, arrivalsOf, figuresOf, info, list } from "./index-info.ts";
-import { explain, explainInLines, query, rowsOfSet, tagValues } from "./queries.ts";
+import { explain, explainInLines, hybrid, query, rowsOfSet, tagValues } from "./queries.ts";
 import { catalogHere, type SetQuestion } from "./replica-sets.ts";
 
 function messageOf<Message>(context: CommandContext): Message {
@@ -46,6 +46,7 @@ const HANDLERS: Handlers = {
   ...DEFINITION_HANDLERS,
   "ft.search": inSteps((context) => query(context, "search")),
   "ft.aggregate": inSteps((context) => query(context, "aggregate")),
+  "ft.hybrid": inSteps(hybrid),
   "ft.tagvals": inSteps(tagValues),
   "ft.explain": explain,
   "ft.explaincli": explainInLines,

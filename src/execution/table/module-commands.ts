@@ -186,6 +186,15 @@ const CREATED = [INDEX, OPTIONS, token("schema"), many(text("field"))];
 const ALTERED = [INDEX, token("schema"), token("add"), many(text("field"))];
 const DROPPED = [INDEX, optional(token("dd"))];
 const QUERY = [INDEX, text("query"), OPTIONS];
+const HYBRID = [
+  INDEX,
+  token("search"),
+  text("query"),
+  token("vsim"),
+  text("field"),
+  text("vector"),
+  OPTIONS,
+];
 const CURSOR = [
   { name: "action", type: "oneof", arguments: ["read", "del"].map(token) },
   INDEX,
@@ -214,6 +223,7 @@ export const SEARCH_COMMANDS: readonly AddedCommand[] = [
   searchCommand("ft.dropindex", -2, SHRINKS, "Drop an index, and with DD its documents", DROPPED),
   searchCommand("ft.explain", -3, "", "Show the terms that a query looks up", QUERY),
   searchCommand("ft.explaincli", -3, "", "Show the terms of a query, line by line", QUERY),
+  searchCommand("ft.hybrid", -7, "", "Rank documents by a text and a vector together", HYBRID),
   searchCommand("ft.info", 2, "", "Describe an index", [INDEX]),
   searchCommand("ft.search", -3, "", "Return the documents that match a query", QUERY),
   searchCommand("ft.tagvals", 3, "", "List the tags of a field", [INDEX, text("field_name")]),

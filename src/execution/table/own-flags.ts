@@ -39,7 +39,7 @@ export const controlsFeeds = among("feed|open feed|mark feed|release feed|close 
 /** These show data, although neither their keys nor their flags say so. */
 export const isUnflaggedRead = among(`exec feed|list cluster|countkeysinslot cluster|getkeysinslot
   function|dump function|list function|stats ft.search ft.aggregate ft.tagvals ft.info ft._list ft._read
-  ft.explain ft.explaincli ft.aliaslist ts.mget ts.mrange ts.mrevrange ts.queryindex ts._read`);
+  ft.explain ft.explaincli ft.hybrid ft.aliaslist ts.mget ts.mrange ts.mrevrange ts.queryindex ts._read`);
 export const onlyDeletes = among(
   "del unlink migrate getdel delex delifeq xtrim ts.del flushdb flushall ft.dropindex",
 );

@@ -31,6 +31,25 @@ export interface QueryPlan<Answer = WriteReply> {
   answer(source: MatchSource, memory: QueryMemory): Steps<Answer>;
 }
 
+/** As QueryPlan, with a source for each of several selections. */
+export interface CompoundPlan<Answer = WriteReply> {
+  readonly selections: readonly RowSelection[];
+  readonly timeoutMs: number;
+  answer(
+    sources: readonly MatchSource[],
+    memory: QueryMemory,
+    elapsedMs: () => number,
+  ): Steps<Answer>;
+}
+
+export function compoundOf<Answer>(plan: QueryPlan<Answer>): CompoundPlan<Answer> {
+  return {
+    selections: [plan.selection],
+    timeoutMs: plan.timeoutMs,
+    answer: ([source], memory) => plan.answer(source!, memory),
+  };
+}
+
 export class QueryOptions implements QuerySettings {
   dialect = 1;
   readonly parameters = new Map<string, string>();
@@ -148,6 +167,10 @@ function replyRow(reply: ReplyWriter, { key, score, values, encoded }: ShownRow)
   }
   if (values === undefined) return;
   if (hasLabels) reply.simple("extra_attributes");
+  replyValues(reply, values);
+}
+
+export function replyValues(reply: ReplyWriter, values: ValueRow): void {
   reply.map(values.size);
   for (const [name, value] of values) {
     reply.bulkLatin1(name);

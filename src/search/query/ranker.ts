@@ -31,12 +31,16 @@ const LEADING_CHUNKS_MAX = 64;
 export interface SortOrder {
   readonly by: IndexField | VectorClause | "score";
   readonly isDescending: boolean;
+  /** Ties go by the numbers of the documents, as in Redis, and only then by key. Not for an order by text. */
+  readonly breaksTiesByNumber?: true | undefined;
 }
 
 export interface Ranked {
   readonly key: string;
   readonly score: number;
   readonly sortValue: string;
+  /** The number of the document, if that breaks ties. */
+  readonly tie?: number | undefined;
 }
 
 export interface Match extends Ranked {
@@ -84,15 +88,18 @@ function compareSortValues(one: string, other: string, sign: number): number {
   );
 }
 
-/** Missing values come last, and ties go by key. */
+function compareTied(one: Ranked, other: Ranked): number {
+  return (one.tie ?? 0) - (other.tie ?? 0) || compareValues(one.key, other.key);
+}
+
+/** Missing values come last. */
 export function rankOrder({ by, isDescending }: SortOrder): RowOrder<Ranked> {
   const sign = isDescending ? -1 : 1;
   return {
     compare: (one, other) =>
       (by === "score"
         ? other.score - one.score
-        : compareSortValues(one.sortValue, other.sortValue, sign)) ||
-      compareValues(one.key, other.key),
+        : compareSortValues(one.sortValue, other.sortValue, sign)) || compareTied(one, other),
     bytesOf: ({ key, sortValue }) => 2 * OBJECT_BYTES + key.length + sortValue.length,
   };
 }
@@ -119,7 +126,7 @@ const BY_RANK: RowOrder<NumberedMatch> = {
   compare: (one, other) =>
     one.rank - other.rank ||
     Number(Number.isNaN(one.rank)) - Number(Number.isNaN(other.rank)) ||
-    compareValues(one.key, other.key),
+    compareTied(one, other),
   bytesOf: ({ key }) => 2 * OBJECT_BYTES + key.length,
 };
 
@@ -255,8 +262,7 @@ class NumberRanker {
     const { keys } = this.#parts.view.caches;
     const { last } = best;
     const isLevel = last !== undefined && (rank >= last.rank || Number.isNaN(rank));
-    if (isLevel && (rank > last.rank || (keys.known.compare(document, last.key) ?? 0) > 0))
-      return false;
+    if (isLevel && (rank > last.rank || this.#losesTie(document, last))) return false;
     const hasValue = this.#order.by !== "score" && !Number.isNaN(rank);
     const sortValue = hasValue ? sortValueOf(this.#sign * rank) : NO_SORT_VALUE;
     best.add({
@@ -264,9 +270,16 @@ class NumberRanker {
       key: keys.get(document),
       score: scoreOf(this.#parts, document),
       sortValue,
+      tie: this.#order.breaksTiesByNumber && document,
       rank,
     });
     return true;
+  }
+
+  /** Returns false if that takes a key which is not cached. */
+  #losesTie(document: number, { tie, key }: Ranked): boolean {
+    if (tie !== undefined) return document > tie;
+    return (this.#parts.view.caches.keys.known.compare(document, key) ?? 0) > 0;
   }
 }
 

@@ -82,7 +82,7 @@ export function bytesOfRow({ key, fields, encoded }: FoundRow): number {
 
 /** Returns the first `count` rows of an order. */
 export function* bestOf<Row extends FoundRow>(
-  rows: readonly Row[],
+  rows: Iterable<Row>,
   count: number,
   order: SortOrder,
   memory: QueryMemory,
@@ -291,7 +291,7 @@ class Selector implements RankerParts {
       key,
       order === rankedBy ? sortValue : currentSortValue(this, document, order),
     );
-    return row && { key, score, sortValue, row };
+    return row && { key, score, sortValue, tie: match.tie, row };
   }
 
   #rowOf(document: number, key: string, sortValue: string): FoundRow | undefined {
@@ -308,6 +308,7 @@ class Selector implements RankerParts {
       encoded = this.#fields.encode();
       fields = encoded === undefined ? this.#fields.read(document) : NONE;
     }
-    return { key, score: scoreOf(this, document), sortValue, distances, fields, encoded };
+    const tie = this.#selection.order?.breaksTiesByNumber && document;
+    return { key, score: scoreOf(this, document), sortValue, tie, distances, fields, encoded };
   }
 }

@@ -33,6 +33,30 @@ const HIGHEST: NumberBound = { value: Infinity, isExcluded: false };
 /** These tune Redis's graph, and change no result here. */
 const IGNORED_SETTINGS = ["EPSILON", "HYBRID_POLICY", "BATCH_SIZE"];
 
+/** Returns undefined if the vector is not finite. Throws if it has another size than the field. */
+export function vectorClauseOf(
+  field: IndexField & { type: "VECTOR" },
+  blob: string,
+  count: number,
+  radius: number | undefined,
+): VectorClause | undefined {
+  const bytes = vectorBytesOf(field.vector);
+  if (blob.length !== bytes)
+    throw new CommandError(
+      `Error parsing vector similarity query: query vector blob size (${blob.length}) does not match index's expected size (${bytes}).`,
+    );
+  const vector = Buffer.from(blob, "latin1");
+  if (!isVector(field.vector, vector)) return undefined;
+  return {
+    field: field.number,
+    vector,
+    count,
+    radius,
+    efRuntime: field.vector.efRuntime,
+    alias: undefined,
+  };
+}
+
 export class ValueParser {
   readonly #text: QueryText;
   readonly #lookUp: (name: string) => string | undefined;
@@ -158,21 +182,9 @@ export class ValueParser {
     if (field.type !== "VECTOR") throw this.#text.error("Expected a VECTOR field");
     const blob = this.parameter();
     if (blob === undefined) throw this.#text.error();
-    const bytes = vectorBytesOf(field.vector);
-    if (blob.length !== bytes)
-      throw new CommandError(
-        `Error parsing vector similarity query: query vector blob size (${blob.length}) does not match index's expected size (${bytes}).`,
-      );
-    const vector = Buffer.from(blob, "latin1");
-    if (!isVector(field.vector, vector)) throw this.#text.error("A vector that is not finite");
-    return {
-      field: field.number,
-      vector,
-      count,
-      radius,
-      efRuntime: field.vector.efRuntime,
-      alias: undefined,
-    };
+    const clause = vectorClauseOf(field, blob, count, radius);
+    if (clause === undefined) throw this.#text.error("A vector that is not finite");
+    return clause;
   }
 
   /** Takes the value of a clause's setting. `name` is in upper case. */

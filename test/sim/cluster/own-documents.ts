@@ -10,6 +10,21 @@ const KEYS = 20;
 const TAGS = ["a", "b", "c"];
 /** Gives a hash pages. */
 const FILLER = "f".repeat(6000);
+const SCHEMA = "tag TAG v VECTOR FLAT 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2";
+/** FT.HYBRID asks for this tag, and FT.SEARCH for the others. */
+const HYBRID_TAG = "c";
+
+/** Takes the reply of either command, in either protocol. */
+function keysOf(reply: unknown): string[] {
+  if (reply instanceof Map)
+    return reply
+      .get("results")
+      .map((row: Map<string, string>) => row.get("id") ?? row.get("__key"));
+  const [first, ...others] = reply as unknown[];
+  return first === "total_results"
+    ? (others[2] as string[][]).map((row) => row[1]!)
+    : (others as string[]);
+}
 
 export class OwnDocuments {
   readonly #options: Pick<OwnKeysOptions, "id" | "random" | "onKey">;
@@ -44,7 +59,7 @@ export class OwnDocuments {
 
   #create(): CheckedStep {
     return {
-      command: ["FT.CREATE", this.#index, "PREFIX", "1", this.#index, "SCHEMA", "tag", "TAG"],
+      command: `FT.CREATE ${this.#index} PREFIX 1 ${this.#index} SCHEMA ${SCHEMA}`.split(" "),
       check: ({ outcome }) => {
         this.#hasIndex = outcome === "done";
         if (outcome === "unknown") this.#attempt++;
@@ -65,7 +80,15 @@ export class OwnDocuments {
       command:
         tag === undefined
           ? ["DEL", key]
-          : ["HSET", key, "tag", tag, ...(random.chance(0.1) ? ["filler", FILLER] : [])],
+          : [
+              "HSET",
+              key,
+              "tag",
+              tag,
+              "v",
+              "BAAA",
+              ...(random.chance(0.1) ? ["filler", FILLER] : []),
+            ],
       check: ({ outcome }) => {
         if (outcome === "done") this.#tags.set(key, tag);
         if (outcome === "unknown") this.#doubted.add(key);
@@ -74,30 +97,20 @@ export class OwnDocuments {
   }
 
   #search(tag: string): CheckedStep {
+    const query =
+      tag === HYBRID_TAG
+        ? `FT.HYBRID ${this.#index} SEARCH @tag:{${tag}} VSIM @v AAAA FILTER @tag:{${tag}} COMBINE RRF 2 WINDOW 10000`
+        : `FT.SEARCH ${this.#index} @tag:{${tag}} NOCONTENT`;
     const certain = (keys: string[]) =>
       keys
         .filter((key) => !this.#doubted.has(key))
         .sort()
         .join();
     return {
-      command: [
-        "FT.SEARCH",
-        this.#index,
-        `@tag:{${tag}}`,
-        "NOCONTENT",
-        "LIMIT",
-        "0",
-        "10000",
-        "TIMEOUT",
-        "0",
-      ],
+      command: `${query} LIMIT 0 10000 TIMEOUT 0`.split(" "),
       check: ({ outcome, value }) => {
         if (outcome !== "done") return;
-        const found = certain(
-          value instanceof Map
-            ? value.get("results").map((row: Map<string, string>) => row.get("id"))
-            : (value as string[]).slice(1),
-        );
+        const found = certain(keysOf(value));
         const expected = certain(
           [...this.#tags.keys()].filter((key) => this.#tags.get(key) === tag),
         );
