@@ -32,6 +32,7 @@ import { scanCommand } from "./scan.ts";
 import { scriptsCommand } from "./scripts/scripts.ts";
 import { searchCommand } from "./search.ts";
 import { startCommand } from "./start.ts";
+import { labelsCommand } from "./streams/labels.ts";
 import { longStreamCommand } from "./streams/long-stream.ts";
 import { seriesCommand } from "./streams/series.ts";
 import { streamsCommand } from "./streams/streams.ts";
@@ -52,6 +53,7 @@ const COMMANDS = [
   streamsCommand,
   longStreamCommand,
   seriesCommand,
+  labelsCommand,
   bloomCommand,
   jsonCommand,
   largeDocumentCommand,

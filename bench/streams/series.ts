@@ -78,7 +78,7 @@ async function send(
 }
 
 /** Returns the server's CPU for each of the commands, in µs. */
-async function microsOf(
+export async function microsOf(
   server: ServerProcess,
   count: number,
   lineOf: (index: number) => string,

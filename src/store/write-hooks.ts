@@ -88,6 +88,8 @@ export class WriteHooks {
   install(): void {
     this.#records.onWrite = (bytes, start, end) => {
       this.#guards.noteWrite(bytes, start, end, this.#records.space, this.#store.work);
+      const { hashWatcher } = this.#store.indexes;
+      hashWatcher?.noteWrite(this.#records.keyHash);
       if (this.#records.space !== SYSTEM_DATABASE && !this.#store.housekeeping.isAside) {
         this.#watcher?.(bytes, start, end, this.#store.database);
         this.#observer?.onWrite(latin1Of(bytes, start, end));
@@ -97,6 +99,7 @@ export class WriteHooks {
       if (
         this.#watcher === undefined &&
         this.#observer === undefined &&
+        hashWatcher === undefined &&
         !this.#store.indexes.isWatching &&
         !this.#guards.areSome
       )

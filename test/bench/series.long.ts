@@ -15,3 +15,12 @@ test("bench series --smoke has a figure for each budget", async () => {
   rmSync(directory, { recursive: true });
   expect(budgets.filter(({ measured }) => measured > 0)).toHaveLength(6);
 }, 300_000);
+
+test("bench labels --smoke has a figure for each query", async () => {
+  const directory = mkdtempSync(join(tmpdir(), "dkv-labels-"));
+  const out = join(directory, "results.json");
+  await Bun.$`${process.execPath} ${BENCH} labels --smoke --port-base ${freePort()} --out ${out}`.quiet();
+  const { millis } = await Bun.file(out).json();
+  rmSync(directory, { recursive: true });
+  expect(Object.values(millis).filter(Number.isFinite)).toHaveLength(6);
+}, 300_000);

@@ -9,6 +9,7 @@ import {
   eachSample,
   type SeriesRow,
   type SeriesSelection,
+  TAKEN,
   type TakeRow,
 } from "../../search/labels/series-rows.ts";
 import type { WriteReply } from "../../search/plans/query-plan.ts";
@@ -32,6 +33,13 @@ export const LABEL_QUERIES = ["ts.queryindex", "ts.mget", "ts.mrange", "ts.mrevr
 export type LabelQuery = (typeof LABEL_QUERIES)[number];
 
 const SOURCE_LABEL = "__source__";
+
+function addKey(rows: EncodedRows, key: string): Steps {
+  rows.makeRoom();
+  rows.count++;
+  rows.writer.bulkLatin1(key);
+  return TAKEN;
+}
 
 function beginNames(reply: ReplyWriter, title: string, count: number): void {
   reply.map(1);
@@ -113,7 +121,8 @@ export class LabelPlan implements SeriesSelection {
     protocol: 2 | 3,
   ): Steps<WriteReply> {
     const rows = new EncodedRows(memory, protocol);
-    if (!this.isGrouped) yield* eachRow((row) => this.#add(rows, row));
+    if (this.samples === "none") yield* eachRow(({ key }) => addKey(rows, key));
+    else if (!this.isGrouped) yield* eachRow((row) => this.#add(rows, row));
     else {
       const groups = this.#groups(memory);
       yield* eachRow((row) => groups.add(row));
@@ -134,8 +143,7 @@ export class LabelPlan implements SeriesSelection {
     if (row.count === 0 && typeof samples === "object" && this.#options.excludesEmpty) return;
     rows.makeRoom();
     rows.count++;
-    if (samples === "none") writer.bulkLatin1(row.key);
-    else if (samples === "last") {
+    if (typeof samples === "string") {
       this.#begin(writer, row, 2);
       if (row.count === 0) writer.array(0);
     } else {

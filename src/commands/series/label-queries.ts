@@ -13,7 +13,7 @@ import { hasSlot } from "../../base/slots/slot-ranges.ts";
 import { inSteps } from "../../execution/command-steps.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import { commandOf } from "../../execution/table/command-table.ts";
-import { SeriesRows, type TakeRow } from "../../search/labels/series-rows.ts";
+import { SeriesRows, TAKEN, type TakeRow } from "../../search/labels/series-rows.ts";
 import { argumentsOf } from "../../search/plans/search-arguments.ts";
 import type { QueryMemory } from "../../search/query/query-memory.ts";
 import type { Steps } from "../../store/jobs/job.ts";
@@ -103,11 +103,13 @@ function* answer(context: CommandContext, query: LabelQuery): Steps {
     : rowsOfSets(context, query, plan);
   const mayRead = client.user.readableKeysIn(commandOf(request)!, request);
   const { protocol } = reply;
-  const ifReadable = (take: TakeRow): TakeRow =>
-    function* (row) {
-      if (row.isPart === true || mayRead(row.key)) yield* take(row);
+  const ifReadable =
+    (take: TakeRow): TakeRow =>
+    (row) => {
+      if (row.isPart === true || mayRead(row.key)) return take(row);
       // A sum without some of its series would be silently wrong.
-      else if (plan.samples !== "none") throw NO_RIGHTS;
+      if (plan.samples !== "none") throw NO_RIGHTS;
+      return TAKEN;
     };
   const write = yield* runQuery(context, {
     timeoutMs: Infinity,

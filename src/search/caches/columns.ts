@@ -106,6 +106,11 @@ export abstract class Column<Value, Values = unknown> {
     this.knownCount--;
   }
 
+  /** Forgets all values, and frees their memory. */
+  clear(): void {
+    for (const chunk of this.chunks) if (chunk !== undefined) this.host.memory.discard(chunk);
+  }
+
   #addChunk(number: number): Chunk<Values> | undefined {
     const {
       chunks,

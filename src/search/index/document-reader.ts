@@ -24,7 +24,7 @@ const WORK_PER_BYTE = 32;
 const WORK_PER_MICRO = 128;
 /** More work at once is a filter that loads a long string, and counts in full. */
 const VISIT_WORK_MAX = 256 * 1024;
-const SHORT_BYTES_MAX = 96;
+export const SHORT_BYTES_MAX = 96;
 
 interface DocumentHost {
   database: number;
@@ -157,7 +157,7 @@ export class DocumentReader {
 }
 
 /** A new buffer would cost as much as the lookup (`bench search`). */
-function bytesOf(text: string, room: Buffer): Buffer {
+export function bytesOf(text: string, room: Buffer): Buffer {
   if (text.length > room.length) return Buffer.from(text, "latin1");
   for (let at = 0; at < text.length; at++) room[at] = text.charCodeAt(at);
   return room;

@@ -63,7 +63,11 @@ class Indexes implements IndexHook {
       limits: store,
       opened: new Set(),
     };
-    this.labels = new LabelIndex(store, this.#indexParts);
+    this.labels = new LabelIndex(store, this.#indexParts, onWatching);
+  }
+
+  get hashWatcher(): IndexHook["hashWatcher"] {
+    return this.labels.cache;
   }
 
   reset(): void {

@@ -5,11 +5,13 @@
  *
  * The index has each series with labels, and may also have keys that are gone. So no other write pays for it, and a query tests each
  * candidate. A sweep removes stale entries: those that queries have met, and those that a walk round the index finds. The walk
- * takes two steps for each new entry, so the index stays within about twice the series that exist.
+ * takes two steps for each new entry, so the index stays within about twice the series that exist. It takes more for each stale one.
+ * Each sweep also probes one entry, far from the last, so the walk soon reaches series that have gone together.
  *
  * A unit with many series only lists them as unread. They are candidates of every query until the sweep has read them.
  */
 
+import type { DerivedCache } from "../../base/memory/derived-memory.ts";
 import { SERIES_FORMAT } from "../../base/record/formats.ts";
 import { WorkGroup } from "../../base/scheduler.ts";
 import {
@@ -19,14 +21,16 @@ import {
   spaceOfSlot,
 } from "../../base/slots/database.ts";
 import { RecordView } from "../../lsm/keys/order-key.ts";
+import { FindStatus } from "../../lsm/table/table-reader.ts";
 import type { Records } from "../../store/records/records.ts";
 import type { Store } from "../../store/store.ts";
 import { PageContent } from "../../store/types/collections/page.ts";
 import { contentOf } from "../../store/types/collections/root.ts";
 import { hasLabels, SeriesRoot } from "../../store/types/series/series-root.ts";
+import { COLD_READ } from "../../store/units/interrupt.ts";
 import type { IndexDefinition } from "./catalog.ts";
 import { digestOf } from "./document-entry.ts";
-import { DocumentReader } from "./document-reader.ts";
+import { bytesOf, DocumentReader, SHORT_BYTES_MAX } from "./document-reader.ts";
 import { mayWriteIndexes } from "./index-sweeps.ts";
 import { nameInSlot } from "./index-trees.ts";
 import { selectSystemKey } from "./part-file.ts";
@@ -49,9 +53,25 @@ const DEFINITION: IndexDefinition = {
 const SETTLED_MAX = 4;
 const STALE_MAX = 4096;
 const UNIT_STEPS = 256;
+/** So the walk continues while more than an eighth of the entries are stale. */
+const STEPS_PER_STALE = 8;
+/** The golden ratio spreads any number of probes evenly. */
+const PROBE_STRIDE = (Math.sqrt(5) - 1) / 2;
+/** A probe passes over so many free numbers. */
+const PROBE_TRIES_MAX = 32;
 
 export function tagOfLabel(space: number, name: string, value: string): string {
   return `${String.fromCharCode(space)}${name}=${value}`;
+}
+
+function isLabelledSeries(record: RecordView): boolean {
+  return contentOf(record) === PageContent.SERIES && hasLabels(record.bytes, record.valueStart);
+}
+
+/** A cache of the series that are alive (labels/known-series.ts). Its discard() unsets LabelIndex.cache. */
+export interface SeriesCache extends DerivedCache {
+  /** Called after a write of the selected key, with its order hash. */
+  noteWrite(hash: number): void;
 }
 
 /** Shows a stored series with labels as a document with one field. */
@@ -72,8 +92,7 @@ class LabelReader extends DocumentReader {
     records.space = this.space;
     records.select(Buffer.from(key, "latin1"), 0, key.length);
     this.slot = records.slot;
-    if (!records.find(found) || contentOf(found) !== PageContent.SERIES) return false;
-    return hasLabels(found.bytes, found.valueStart);
+    return records.find(found) && isLabelledSeries(found);
   }
 
   override open(): boolean {
@@ -88,6 +107,8 @@ class LabelReader extends DocumentReader {
 
 /** Unless it says otherwise, a method works within the open unit, and selects another key space. */
 export class LabelIndex {
+  cache: SeriesCache | undefined = undefined;
+  readonly #onWatching: () => void;
   readonly #store: Store;
   readonly #parts: IndexParts & { readonly reader: LabelReader };
   /** Null until the store has been asked. */
@@ -101,8 +122,14 @@ export class LabelIndex {
   /** Covers the slots that were deleted since the last sweep. */
   #deleted: { start: number; end: number } | undefined = undefined;
   #isSweeping = false;
+  /** The place of the last probe, as a share of all numbers. */
+  #probed = 0;
+  #isProbeDue = false;
+  readonly #peeked = new RecordView();
+  readonly #keyBytes = Buffer.alloc(SHORT_BYTES_MAX);
 
-  constructor(store: Store, parts: IndexParts) {
+  constructor(store: Store, parts: IndexParts, onWatching: () => void) {
+    this.#onWatching = onWatching;
     this.#store = store;
     this.#parts = { ...parts, reader: new LabelReader(parts.records, store), opened: new Set() };
   }
@@ -110,7 +137,25 @@ export class LabelIndex {
   /** Discards all that is cached. Needs no unit. */
   readonly reset = (): void => {
     this.#cached = null;
+    this.dropCache();
   };
+
+  useCache(cache: SeriesCache): void {
+    this.cache = cache;
+    this.#onWatching();
+  }
+
+  dropCache(): void {
+    if (this.cache !== undefined) this.#parts.cacheHost.memory.discard(this.cache);
+  }
+
+  /** Returns the expiry of the key that has just been written; −1 unless it is seen to be a series with labels. It keeps the selection. */
+  writtenExpiry(): number {
+    const { records } = this.#parts;
+    const root = this.#peeked;
+    if (records.query.subKeyEnd !== 0 || records.peek(root) !== FindStatus.FOUND) return -1;
+    return isLabelledSeries(root) ? root.expiry : -1;
+  }
 
   /** Returns undefined while no series has labels. */
   open(): SearchIndex | undefined {
@@ -147,6 +192,22 @@ export class LabelIndex {
       : "outdated";
   }
 
+  /**
+   * Returns the root of a series with labels, until the next lookup; undefined if the key has none. It caches no record, and
+   * counts as no use of the key. REQUIRES: the reply waits for all writes so far.
+   */
+  peekRoot(key: string, slot: number): RecordView | undefined {
+    const { records } = this.#parts;
+    const root = this.#peeked;
+    records.space = spaceOfSlot(slot);
+    records.select(bytesOf(key, this.#keyBytes), 0, key.length);
+    records.slot = slot;
+    const status = records.peek(root);
+    if (status === FindStatus.COLD) throw COLD_READ;
+    if (status !== FindStatus.FOUND || !isLabelledSeries(root)) return undefined;
+    return root.expiry === 0 || root.expiry > this.#store.expiryMs ? root : undefined;
+  }
+
   /** Called after the selected key has got a root with labels. It keeps the selection. */
   note(): void {
     this.notedKeys.add(qualifiedKey(this.#store.space, this.#store.selectedKey));
@@ -160,6 +221,7 @@ export class LabelIndex {
 
   /** Called after the deletion of the slots [start, end). */
   noteDeletion(start: number, end: number): void {
+    this.dropCache();
     const before = this.#deleted ?? { start, end };
     this.#deleted = { start: Math.min(start, before.start), end: Math.max(end, before.end) };
   }
@@ -186,6 +248,7 @@ export class LabelIndex {
   }
 
   #replaceBy(index: SearchIndex | undefined): void {
+    this.dropCache();
     this.#parts.opened.clear();
     this.#parts.records.addUndo(this.reset);
     this.#cached = index;
@@ -196,12 +259,13 @@ export class LabelIndex {
     return unitBytes > unitBytesMax * SWEEP_SHARE;
   }
 
-  /** Does the work that is due, and one step of the walk. Needs no unit. Rejects only with an error that ends the process. */
+  /** Does the work that is due, and one probe. Needs no unit. Rejects only with an error that ends the process. */
   async sweep(): Promise<void> {
     const store = this.#store;
     if (this.#isSweeping || this.#cached === undefined || store.log.format < SERIES_FORMAT) return;
     this.#isSweeping = true;
-    this.#dueSteps++;
+    this.#isProbeDue = true;
+    this.#probed = (this.#probed + PROBE_STRIDE) % 1;
     try {
       for (let hasMore = true; hasMore; ) {
         await store.housekeeping.throttled;
@@ -226,7 +290,7 @@ export class LabelIndex {
     if (index === undefined) return false;
     this.#lookAtDeleted(index);
     for (let steps = 0; index.root.count > 0; steps++) {
-      if (!this.#step(index)) return false;
+      if (!this.#step(index) && !this.#probe(index)) return false;
       if (steps === UNIT_STEPS || this.#isUnitFull || this.#store.shouldYield()) return true;
     }
     index.drop();
@@ -243,6 +307,23 @@ export class LabelIndex {
     this.#deleted = undefined;
   }
 
+  /** Tests one entry. If that is stale, the walk continues there, and the result is true. */
+  #probe(index: SearchIndex): boolean {
+    if (!this.#isProbeDue) return false;
+    const { numbersGiven } = index.open().root;
+    let document = Math.floor(this.#probed * numbersGiven);
+    for (let tries = 0; tries < PROBE_TRIES_MAX && index.headOf(document) === undefined; tries++) {
+      this.#probed = (this.#probed + PROBE_STRIDE) % 1;
+      document = Math.floor(this.#probed * numbersGiven);
+    }
+    const isStale = this.#settleDocument(index, document);
+    this.#isProbeDue = false;
+    if (!isStale) return false;
+    this.#walked = document;
+    this.#dueSteps = STEPS_PER_STALE;
+    return true;
+  }
+
   /** Does one piece of each kind of work. Returns false if there was none. */
   #step(index: SearchIndex): boolean {
     const { root, postings } = index.open();
@@ -250,9 +331,10 @@ export class LabelIndex {
     const [stale] = this.#stale;
     const walked = this.#dueSteps > 0 ? this.#walked % root.numbersGiven : undefined;
     const documents = [unread, stale, walked].filter((each) => each !== undefined);
-    for (const document of documents) this.#settleDocument(index, document);
+    const gone = documents.filter((document) => this.#settleDocument(index, document));
     if (root.deadCount > 0) index.release();
     this.#advance(root.numbersGiven, stale, walked);
+    if (gone.includes(walked!)) this.#dueSteps += STEPS_PER_STALE;
     return documents.length + root.deadCount > 0;
   }
 
@@ -271,10 +353,13 @@ export class LabelIndex {
     this.#dueSteps = dueSteps - 1;
   }
 
-  #settleDocument(index: SearchIndex, document: number): void {
+  /** Returns true if the entry was stale. */
+  #settleDocument(index: SearchIndex, document: number): boolean {
     const head = index.open().headOf(document);
-    if (head === undefined) return;
+    if (head === undefined) return false;
+    const { count } = index.root;
     this.#parts.reader.space = spaceOfSlot(head.slot);
     index.settle(head.key);
+    return index.root.count < count;
   }
 }

@@ -10,7 +10,10 @@ import type { SeriesLabel } from "../../base/record/series-shape.ts";
 import { CommandError } from "../../base/reply-errors.ts";
 import { spaceOfSlot } from "../../base/slots/database.ts";
 import type { Steps } from "../../store/jobs/job.ts";
+import { hasLabel } from "../../store/types/series/series-root.ts";
+import { DocumentSet, SetBuilder } from "../caches/document-set.ts";
 import { type LabelIndex, tagOfLabel } from "../index/label-index.ts";
+import type { SearchIndex } from "../index/search-index.ts";
 import { exactRange, TermKind, type TermRange, termOf, UNREAD } from "../index/terms.ts";
 import { OBJECT_BYTES, type QueryMemory } from "../query/query-memory.ts";
 
@@ -38,6 +41,20 @@ export interface Candidate {
   readonly slot: number;
 }
 
+interface FoundDocuments {
+  readonly unread: readonly number[];
+  /** The documents of the rarest matcher. */
+  readonly leading: readonly number[];
+  /** For each matcher that the index can answer. */
+  readonly terms: readonly ReadonlySet<string>[];
+}
+
+export interface CandidateScope {
+  readonly space: number;
+  readonly memory: QueryMemory;
+  isServed(slot: number): boolean;
+}
+
 function valuesOf(text: string): string[] {
   if (!text.startsWith("(")) return [text];
   const values = text === "()" ? [] : text.slice(1, -1).split(",", VALUES_MAX + 1);
@@ -57,13 +74,15 @@ export function labelOf(labels: readonly SeriesLabel[], name: string): string | 
   return labels.find((label) => label[0] === name)?.[1];
 }
 
-/** Collects the documents of some ranges of terms. */
+/** Collects the documents of some ranges of terms: in a list, or in a given set. */
 class PostingScan {
   readonly documents: number[] = [];
   readonly #ranges: TermRange[];
+  readonly #into: SetBuilder | undefined;
   #next: string | undefined = undefined;
 
-  constructor(ranges: TermRange[]) {
+  constructor(ranges: TermRange[], into?: SetBuilder) {
+    this.#into = into;
     this.#ranges = ranges;
   }
 
@@ -73,7 +92,7 @@ class PostingScan {
 
   step(index: LabelIndex, memory: QueryMemory): void {
     const { documents = [], next } =
-      index.open()?.postings.scan(this.#ranges.at(-1)!, this.#next, STEP_RUNS) ?? {};
+      index.open()?.postings.scan(this.#ranges.at(-1)!, this.#next, STEP_RUNS, this.#into) ?? {};
     memory.use(documents.length * NUMBER_BYTES);
     this.documents.push(...documents);
     this.#next = next;
@@ -98,56 +117,112 @@ export class LabelFilter {
     if (this.#leading.length === 0) throw NO_MATCHER;
   }
 
-  /** A series may have a name twice. */
-  accepts(labels: readonly SeriesLabel[]): boolean {
-    return this.#matchers.every(({ name, isNegated, values }) => {
+  /** Tests the root of a series at bytes[start]. It may have a name twice. */
+  acceptsRoot(bytes: Uint8Array, start: number): boolean {
+    for (const { name, isNegated, values } of this.#matchers) {
       const isMet = values.has("")
-        ? labelOf(labels, name) === undefined
-        : labels.some((label) => label[0] === name && values.has(label[1]));
-      return isMet !== isNegated;
-    });
+        ? !hasLabel(bytes, start, name)
+        : hasLabel(bytes, start, name, values);
+      if (isMet === isNegated) return false;
+    }
+    return true;
   }
 
   /** Returns at least the series of a space that match during all steps, some maybe twice. The steps select another space. */
-  *candidates(index: LabelIndex, space: number, memory: QueryMemory): Steps<Candidate[]> {
-    const terms = this.#leading.map(
-      ({ name, values }) =>
-        new Set(
-          values.values().map((value) => termOf(TermKind.TAG, 0, tagOfLabel(space, name, value))),
-        ),
-    );
+  *candidates(index: LabelIndex, scope: CandidateScope): Steps<Candidate[]> {
+    const { unread, leading, terms } = yield* this.documents(index, scope);
+    return yield* candidatesAmong(unread.concat(leading), terms, index, scope);
+  }
+
+  *documents(index: LabelIndex, { space, memory }: CandidateScope): Steps<FoundDocuments> {
+    const terms = this.#leading.map((matcher) => termsOf(matcher, space));
     // In this order: the sweep turns an unread series into postings.
     const unread = new PostingScan([UNREAD]);
     while (!unread.isDone) yield () => unread.step(index, memory);
     const scans = terms.map((each) => new PostingScan([...each].map(exactRange)));
     for (let turn = 0; !scans.some(({ isDone }) => isDone); turn++)
       yield () => scans[turn % scans.length]!.step(index, memory);
-    const documents = unread.documents.concat(scans.find(({ isDone }) => isDone)!.documents);
-    const candidates: Candidate[] = [];
-    for (let at = 0; at < documents.length; )
-      yield () => {
-        for (const end = Math.min(documents.length, at + STEP_DOCUMENTS); at < end; at++) {
-          const candidate = candidateOf(index, documents[at]!, terms);
-          if (candidate === undefined || spaceOfSlot(candidate.slot) !== space) continue;
-          memory.use(OBJECT_BYTES + candidate.key.length);
-          candidates.push(candidate);
-        }
-      };
-    return candidates;
+    return {
+      unread: unread.documents,
+      leading: scans.find(({ isDone }) => isDone)!.documents,
+      terms,
+    };
   }
+
+  /**
+   * Returns a set that tells which leading documents below `end` meet all matchers by their postings.
+   * Returns undefined if postings cannot tell that, or if it takes more steps than there are candidates.
+   */
+  *postedMatches(
+    index: LabelIndex,
+    { space, memory }: CandidateScope,
+    end: number,
+    candidateCount: number,
+  ): Steps<DocumentSet | undefined> {
+    // The tag of `a` with `b=c` is also that of `a=b` with `c`.
+    const isUnclear = (value: string) => value === "" || value.includes("=");
+    if (this.#matchers.some(({ values }) => values.values().some(isUnclear))) return undefined;
+    let stepsLeft = candidateCount;
+    let matches = new DocumentSet(end);
+    for (const matcher of this.#matchers) {
+      if (this.#leading.length === 1 && matcher === this.#leading[0]) continue;
+      const holders = new SetBuilder(end);
+      const scan = new PostingScan([...termsOf(matcher, space)].map(exactRange), holders);
+      while (!scan.isDone) {
+        if (stepsLeft-- === 0) return undefined;
+        yield () => scan.step(index, memory);
+      }
+      memory.admit(holders.bytes + matches.bytes);
+      matches = matcher.isNegated ? matches.without(holders.build()) : matches.and(holders.build());
+    }
+    memory.use(matches.bytes);
+    return matches;
+  }
+}
+
+function termsOf({ name, values }: Matcher, space: number): Set<string> {
+  return new Set(
+    values.values().map((value) => termOf(TermKind.TAG, 0, tagOfLabel(space, name, value))),
+  );
+}
+
+/** Returns the documents of the scope that may have one of each set of terms, with their keys. */
+export function* candidatesAmong(
+  documents: readonly number[],
+  terms: FoundDocuments["terms"],
+  index: LabelIndex,
+  { space, memory, isServed }: CandidateScope,
+): Steps<Candidate[]> {
+  const candidates: Candidate[] = [];
+  let at = 0;
+  const readSome = (): void => {
+    const opened = index.open();
+    for (const end = Math.min(documents.length, at + STEP_DOCUMENTS); at < end; at++) {
+      const candidate = opened && candidateOf(opened, documents[at]!, terms);
+      if (
+        candidate === undefined ||
+        spaceOfSlot(candidate.slot) !== space ||
+        !isServed(candidate.slot)
+      )
+        continue;
+      memory.use(OBJECT_BYTES + candidate.key.length);
+      candidates.push(candidate);
+    }
+  };
+  while (at < documents.length) yield readSome;
+  return candidates;
 }
 
 /** The terms of a document are near those of its neighbours, and its series is anywhere on the disk. So they are tested first. */
 function candidateOf(
-  labels: LabelIndex,
+  index: SearchIndex,
   document: number,
   wanted: readonly ReadonlySet<string>[],
 ): Candidate | undefined {
-  const index = labels.open();
-  const head = index?.headOf(document);
+  const head = index.headOf(document);
   if (head === undefined) return undefined;
   if (wanted.length > 1 && head.digest !== "") {
-    const terms = index!.termsOf(document);
+    const terms = index.termsOf(document);
     if (wanted.some((each) => each.isDisjointFrom(terms))) return undefined;
   }
   return { document, key: head.key, slot: head.slot };

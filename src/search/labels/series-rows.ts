@@ -19,6 +19,7 @@ import { viewOf } from "../../store/types/trees/tree-key.ts";
 import { indexesOf } from "../index/indexes.ts";
 import type { QueryMemory } from "../query/query-memory.ts";
 import type { Candidate, LabelFilter } from "./label-filter.ts";
+import { SeriesListing } from "./series-listing.ts";
 import { sortedInSteps } from "./sort-steps.ts";
 
 const DOUBLE_BYTES = 8;
@@ -57,6 +58,11 @@ export interface SeriesScope {
 }
 
 export type TakeRow = (row: SeriesRow) => Steps;
+
+/** The result of a TakeRow that needs no steps. New ones for each key would be a third of TS.QUERYINDEX (`bench labels`). */
+export const TAKEN: Steps = (function* () {
+  yield* [];
+})();
 
 /** The values are valid during the visit. */
 export function eachSample(
@@ -141,6 +147,20 @@ interface SeriesHead {
   readonly latest: Sample | undefined;
 }
 
+const STEP_KEYS = 64;
+const NONE: readonly never[] = [];
+
+/** Passes a row without labels and samples for each of the sorted keys, once. */
+function* passKeys(keys: readonly string[], take: TakeRow): Steps {
+  for (let at = 0; at < keys.length; at++) {
+    const key = keys[at]!;
+    const steps =
+      at > 0 && key === keys[at - 1] ? TAKEN : take({ key, labels: NONE, count: 0, pieces: NONE });
+    if (steps !== TAKEN) yield* steps;
+    if (at % STEP_KEYS === 0) yield;
+  }
+}
+
 export class SeriesRows {
   readonly #scope: SeriesScope;
   readonly #selection: SeriesSelection;
@@ -158,11 +178,14 @@ export class SeriesRows {
 
   /** The steps select other spaces. */
   *each(take: TakeRow): Steps {
-    const { store, space, memory, isServed } = this.#scope;
-    const found = yield* this.#selection.filter.candidates(indexesOf(store).labels, space, memory);
+    const { filter, samples } = this.#selection;
+    const scope = this.#scope;
+    if (samples === "none")
+      return yield* passKeys(yield* new SeriesListing(scope, filter).keys(), take);
+    const found = yield* filter.candidates(indexesOf(scope.store).labels, scope);
     const sorted = yield* sortedInSteps(found, ({ key }) => key);
     for (const [at, candidate] of sorted.entries()) {
-      const isWanted = candidate.key !== sorted[at - 1]?.key && isServed(candidate.slot);
+      const isWanted = candidate.key !== sorted[at - 1]?.key;
       const row = isWanted ? yield* this.#rowOf(candidate) : undefined;
       if (row === undefined) yield;
       else yield* take(row);
@@ -186,9 +209,9 @@ export class SeriesRows {
   #headOf(series: Series, { key, document }: Candidate): SeriesHead | undefined {
     const { store, slotHash } = this.#scope;
     const { filter, wantsLatest, wantsLabel } = this.#selection;
-    const { labels, version } = series.at(key).root;
+    const { labels, version, bytes } = series.at(key).root;
     if (labels.length === 0) indexesOf(store).labels.noteStale(document);
-    if (!filter.accepts(labels)) return undefined;
+    if (!filter.acceptsRoot(bytes, 0)) return undefined;
     return {
       version,
       labels: labels.filter(([name]) => wantsLabel(name)),

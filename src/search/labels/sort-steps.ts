@@ -2,25 +2,68 @@
 import type { Steps } from "../../store/jobs/job.ts";
 
 const STEP_ITEMS = 512;
+const STEP_TEXTS = 2048;
 
 /** Returns a new array, in the ascending order of `rankOf`. */
-export function* sortedInSteps<T>(
+export function sortedInSteps<T>(
   items: readonly T[],
   rankOf: (item: T) => string | number,
 ): Steps<T[]> {
-  if (items.length <= STEP_ITEMS) {
-    yield;
-    return items.toSorted((one, other) => (rankOf(one) < rankOf(other) ? -1 : 1));
+  const isBefore = (one: T, other: T) => rankOf(one) < rankOf(other);
+  return mergeSort(items, isBefore, (one, other) => (isBefore(one, other) ? -1 : 1));
+}
+
+const isTextBefore = (one: string, other: string): boolean => one < other;
+
+/** As sortedInSteps(). The runtime sorts texts faster without a function (`bench labels`). */
+export function sortedTexts(texts: readonly string[]): Steps<string[]> {
+  return mergeSort(texts, isTextBefore, undefined);
+}
+
+function* mergeSort<T>(
+  items: readonly T[],
+  isBefore: (one: T, other: T) => boolean,
+  compare: ((one: T, other: T) => number) | undefined,
+): Steps<T[]> {
+  const runItems = compare === undefined ? STEP_TEXTS : STEP_ITEMS;
+  let runs: T[] = [];
+  for (let at = 0; at < items.length; at += runItems, yield)
+    runs.push(...items.slice(at, at + runItems).sort(compare));
+  let merged: T[] = [];
+  for (let length = runItems; length < runs.length; length *= 2) {
+    for (let start = 0; start < runs.length; start += 2 * length)
+      for (const merge = new RunMerge(runs, start, length); merge.moveSome(merged, isBefore); )
+        yield;
+    [runs, merged] = [merged, runs];
   }
-  const middle = items.length >>> 1;
-  const left = yield* sortedInSteps(items.slice(0, middle), rankOf);
-  const right = yield* sortedInSteps(items.slice(middle), rankOf);
-  const sorted: T[] = [];
-  let l = 0;
-  let r = 0;
-  while (l < left.length && r < right.length) {
-    const next = rankOf(right[r]!) < rankOf(left[l]!) ? right[r++]! : left[l++]!;
-    if (sorted.push(next) % STEP_ITEMS === 0) yield;
+  return runs;
+}
+
+/** Merges two neighbouring runs into the same places of another array. */
+class RunMerge<T> {
+  readonly #runs: readonly T[];
+  readonly #middle: number;
+  readonly #end: number;
+  #left: number;
+  #right: number;
+
+  constructor(runs: readonly T[], start: number, length: number) {
+    this.#runs = runs;
+    this.#left = start;
+    this.#right = this.#middle = Math.min(runs.length, start + length);
+    this.#end = Math.min(runs.length, start + 2 * length);
   }
-  return sorted.concat(left.slice(l), right.slice(r));
+
+  /** Returns false if no item was left. */
+  moveSome(into: T[], isBefore: (one: T, other: T) => boolean): boolean {
+    const runs = this.#runs;
+    const first = this.#left + this.#right - this.#middle;
+    for (let at = first; at < Math.min(this.#end, first + STEP_ITEMS); at++) {
+      const isRightNext =
+        this.#left === this.#middle ||
+        (this.#right < this.#end && isBefore(runs[this.#right]!, runs[this.#left]!));
+      into[at] = runs[isRightNext ? this.#right++ : this.#left++]!;
+    }
+    return first < this.#end;
+  }
 }

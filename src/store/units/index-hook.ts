@@ -2,6 +2,8 @@
 export interface IndexHook {
   /** Whether the store has to call noteWrite(): there is an index, or there may be one. */
   readonly isWatching: boolean;
+  /** Gets the order hash of each written key, in any database, while the key is selected. Hot. */
+  readonly hashWatcher: { noteWrite(hash: number): void } | undefined;
   /** Whether settle() has work. Hot. */
   readonly hasNotes: boolean;
   /** The keys that the next settle() will look at. */

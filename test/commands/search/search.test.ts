@@ -31,7 +31,9 @@ test("the example of docs/search.md gives its replies", async () => {
   const steps = [...page.matchAll(/^ {4}> (.*)(?:\n {4}(\[.*))?/gm)];
   expect(steps.length).toBeGreaterThan(4);
   for (const [, line, shown] of steps)
-    expect(await ask(line!)).toEqual(JSON.parse(shown ?? '"OK"', (_, value) => (value === "…" ? expect.any(String) : value)));
+    expect(await ask(line!)).toEqual(
+      JSON.parse(shown ?? '"OK"', (_, value) => (value === "…" ? expect.any(String) : value)),
+    );
 });
 
 test("a score is BM25", async () => {

@@ -82,6 +82,19 @@ test.each(["TS.QUERYINDEX of=gone", "FLUSHDB"])(
   },
 );
 
+test.each(["DEL %", "PEXPIREAT % 1", "SET % text"])(
+  "idle sweeps soon remove all entries after %s of many series, without any query",
+  async (line) => {
+    await create("kept", 40);
+    await create("gone", 120);
+    await sweep();
+    await ask(...times(120, (at) => line.replace("%", `gone${at}`)));
+    // A probe near the end earns too few steps to pass the kept series.
+    for (let round = 0; round < 7; round++) await sweep();
+    expect(await sweep()).toBe(40);
+  },
+);
+
 test("the walk passes a series that cannot be read", async () => {
   await create("gone", 5);
   await remove("gone", 5);

@@ -33,7 +33,7 @@
  * Hot: one object shows the root of each command's series. Only `shape` and `labels` allocate.
  */
 import { assert } from "../../../base/assert.ts";
-import { copyBytes, uint48At } from "../../../base/bytes/bytes.ts";
+import { copyBytes, latin1Of, uint48At } from "../../../base/bytes/bytes.ts";
 import { CHUNK_BYTES } from "../../../base/record/record.ts";
 import {
   type Aggregation,
@@ -70,6 +70,32 @@ export type Prior = (typeof Prior)[keyof typeof Prior];
 export const hasLabels = (bytes: Uint8Array, start: number): boolean =>
   bytes[start + ROOT_CONTENT_OFFSET] === PageContent.SERIES &&
   (bytes[start + LABEL_COUNT_OFFSET]! | bytes[start + LABEL_COUNT_OFFSET + 1]!) !== 0;
+
+const shortAt = (bytes: Uint8Array, at: number): number => bytes[at]! | (bytes[at + 1]! << 8);
+
+/** Returns true if the text whose length is at bytes[at] is `text`. */
+const isTextAt = (bytes: Uint8Array, at: number, text: string): boolean => {
+  if (shortAt(bytes, at) !== text.length) return false;
+  for (let i = 0; i < text.length; i++) if (bytes[at + 2 + i] !== text.charCodeAt(i)) return false;
+  return true;
+};
+
+/** Returns true if the root at bytes[start] has a label of that name: with one of the values, or with any if there are none. */
+export const hasLabel = (
+  bytes: Uint8Array,
+  start: number,
+  name: string,
+  values?: ReadonlySet<string>,
+): boolean => {
+  let at = start + RULES_OFFSET + shortAt(bytes, start + LABEL_COUNT_OFFSET + 2) * RULE_BYTES;
+  for (let left = shortAt(bytes, start + LABEL_COUNT_OFFSET); left > 0; left--) {
+    const isNamed = isTextAt(bytes, at, name);
+    const valueStart = at + 4 + shortAt(bytes, at);
+    at = valueStart + shortAt(bytes, valueStart - 2);
+    if (isNamed && (values?.has(latin1Of(bytes, valueStart, at)) ?? true)) return true;
+  }
+  return false;
+};
 
 export class SeriesRoot implements PagesRoot {
   readonly bytes = Buffer.alloc(CHUNK_BYTES);
