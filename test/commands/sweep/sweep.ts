@@ -19,7 +19,10 @@ const KEPT_BYTES = 300;
 const SCRIPT_ARGUMENTS_MAX = 7900;
 const SCRIPT = "redis.call('INCR','writes') return redis.pcall(unpack(ARGV))";
 const LAST_WORD = "the-end";
-const INDEX = "FT._CREATEIFNX m1 PREFIX 1 many:hash: SCHEMA m1 TAG m2 NUMERIC m3 TEXT".split(" ");
+const INDEX =
+  "FT._CREATEIFNX m1 PREFIX 1 many:hash: SCHEMA m1 TAG m2 NUMERIC m3 TEXT v VECTOR FLAT 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2".split(
+    " ",
+  );
 
 const ROUTES: Readonly<Record<string, (words: Words) => Words[]>> = {
   alone: (words) => [words],

@@ -93,6 +93,8 @@ const CASES = [
     "ft.search m1 ‹w#|›w",
     "ft.search m1 * inkeys <items> [m#]",
   ],
+  "ft.hybrid m1 search * vsim @v AAAA combine rrf 2 window <elements> load * limit 0 <elements>",
+  "ft.hybrid m1 search ‹w#|›w vsim @v AAAA",
   ...["ft.aggregate m1 * load 1 @__key groupby 1 @__key reduce count 0", "ft.explain m1 ‹w#~›"],
   ...["hset many:hash:1 m3 ‹word#word#word#~›", "hset many:hash:1 m1 ‹tag#tag#tag#,›"],
 ];
