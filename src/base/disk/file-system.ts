@@ -333,14 +333,20 @@ export class DiskFileSystem implements FileSystem {
 
 /** The result of statfs(2). Blocks are counted in units of `frsize`; `bsize` is only the best size for transfers. */
 export interface FileSystemStatus {
+  /** 0 if the file system has no size. */
+  readonly blocks?: number;
   readonly bavail: number;
   readonly bsize: number;
   /** Absent or 0 on systems that have only one size. */
   readonly frsize?: number;
 }
 
+/** The free space of a file system without a size: more than any store needs, and a number that INFO can show. */
+const UNSIZED_FREE_BYTES = 2 ** 50;
+
 /** Bytes that an unprivileged process may still write. On some mounts `bsize` is 256 times `frsize`. */
-export function freeBytesOf({ bavail, bsize, frsize = 0 }: FileSystemStatus): number {
+export function freeBytesOf({ blocks, bavail, bsize, frsize = 0 }: FileSystemStatus): number {
+  if (blocks === 0) return UNSIZED_FREE_BYTES;
   return bavail * (frsize === 0 ? bsize : frsize);
 }
 

@@ -1,6 +1,7 @@
 /**
  * Blocks on the disk for bytes that wait for a client (spool.ts). Their files have no names, are never synced, and are closed
  * once they are empty. All bytes are encrypted with a key that only this process has, since they may have come by TLS.
+ * Each read verifies its whole block, by a checksum that stays in memory.
  */
 
 import { createCipheriv } from "node:crypto";
@@ -37,6 +38,8 @@ export interface SpillBlock {
   readonly nonce: number;
   start: number;
   end: number;
+  /** CRC-32 of the stored bytes [0, end). An append can continue it, unlike XXH64. */
+  checksum: number;
 }
 
 export class SpillFile {
@@ -75,7 +78,7 @@ export class SpillFile {
     if (extent === undefined) return undefined;
     this.usedBytes += SPILL_BLOCK_BYTES;
     const index = extent.freeBlocks.pop() ?? extent.blockCount++;
-    return { extent, index, nonce: ++this.#lastNonce, start: 0, end: 0 };
+    return { extent, index, nonce: ++this.#lastNonce, start: 0, end: 0, checksum: 0 };
   }
 
   give({ extent, index }: SpillBlock): void {
@@ -90,6 +93,7 @@ export class SpillFile {
     this.#attempt(() => {
       extent.file.write(sealed, index * SPILL_BLOCK_BYTES + end);
       block.end += sealed.length;
+      if (sealed.length > 0) block.checksum = Bun.hash.crc32(sealed, block.checksum);
     });
     freeBuffer(sealed, 0);
     this.writtenBytes += block.end - end;
@@ -100,10 +104,12 @@ export class SpillFile {
   read(block: SpillBlock, offset: number, count: number): Buffer {
     const { file } = block.extent;
     const at = block.start + offset;
-    const sealed = scratch.subarray(0, count);
-    if (file.read(sealed, block.index * SPILL_BLOCK_BYTES + at) < count)
+    const sealed = scratch.subarray(0, block.end);
+    if (file.read(sealed, block.index * SPILL_BLOCK_BYTES) < block.end)
       throw new DiskError("the file is shorter than it was written", { path: file.path });
-    return this.#crypt(block, at, sealed);
+    if (Bun.hash.crc32(sealed) !== block.checksum)
+      throw new DiskError("the file has other bytes than were written", { path: file.path });
+    return this.#crypt(block, at, sealed.subarray(at, at + count));
   }
 
   /** Called once a second. */

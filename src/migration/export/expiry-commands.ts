@@ -1,11 +1,13 @@
 /** The commands that give fields their expiries, for the end of an AOF. They wait in a file, since there may be any number. */
 import type { File } from "../../base/disk/file-system.ts";
+import { ScratchSums } from "../../base/disk/scratch-sums.ts";
 import { encodeLatin1 } from "../../resp/request-encoder.ts";
 
 const PIECE_BYTES = 256 * 1024;
 
 export class ExpiryCommands {
   readonly #file: File;
+  readonly #sums = new ScratchSums();
   #fileBytes = 0;
   /** Commands that are not in the file yet, with one character per byte. */
   #text = "";
@@ -28,11 +30,13 @@ export class ExpiryCommands {
     this.#spill();
     const piece = Buffer.allocUnsafe(PIECE_BYTES);
     for (let offset = 0; offset < this.#fileBytes; offset += PIECE_BYTES)
-      yield piece.subarray(0, this.#file.read(piece, offset));
+      yield piece.subarray(0, this.#sums.read(this.#file, piece, offset));
   }
 
   #spill(): void {
-    this.#file.write(Buffer.from(this.#text, "latin1"), this.#fileBytes);
+    const bytes = Buffer.from(this.#text, "latin1");
+    this.#file.write(bytes, this.#fileBytes);
+    this.#sums.add(bytes);
     this.#fileBytes += this.#text.length;
     this.#text = "";
   }

@@ -2,6 +2,7 @@ import { expect, spyOn, test } from "bun:test";
 import { SPILL_BLOCK_BYTES } from "../../../src/base/disk/spill-file.ts";
 import { ByteSpool } from "../../../src/base/disk/spool.ts";
 import { SimRandom } from "../../sim/random.ts";
+import { flipBit } from "../../support/disk-damage.ts";
 import { MemoryFileSystem } from "../../support/memory-file-system.ts";
 import { memorySpill } from "../../support/memory-spill.ts";
 
@@ -82,4 +83,13 @@ test("ByteSpool keeps its bytes in memory if a write fails", () => {
 
 test("SpillFile takes no more than max-spill", () => {
   expect(new ByteSpool(memorySpill(MIB / 4)).write(NOISE)).toBe(MIB / 4);
+});
+
+test.each([0, 999, 1000, 1999])("SpillFile returns no block whose byte %d has changed", (at) => {
+  const file = memorySpill();
+  const block = file.take()!;
+  for (const start of [0, 1000]) file.append(block, NOISE.subarray(start, start + 1000));
+  expect(file.read(block, at, 1)[0]).toBe(NOISE[at]!);
+  flipBit(block.extent.file, at);
+  expect(() => file.read(block, at, 1)).toThrow("other bytes than were written");
 });

@@ -1,0 +1,32 @@
+/** Faults of a disk that keeps running: wrong bits and bad sectors. */
+import type { File, FileSystem } from "../../src/base/disk/file-system.ts";
+import { DiskError } from "../../src/base/errors.ts";
+
+export function flipBit(file: File, offset: number): void {
+  const byte = new Uint8Array(1);
+  file.read(byte, offset);
+  file.write(Uint8Array.of(byte[0]! ^ 1), offset);
+}
+
+export function flipBitAt(fileSystem: FileSystem, path: string, offset: number): void {
+  const file = fileSystem.open(path, "read-write");
+  flipBit(file, offset);
+  file.close();
+}
+
+/** Returns a map from paths to offsets. A read that touches one fails with EIO, in files that are opened after this call. */
+export function badSectorsOf(fileSystem: FileSystem): Map<string, number> {
+  const sectors = new Map<string, number>();
+  const open = fileSystem.open.bind(fileSystem);
+  fileSystem.open = (path, mode) => {
+    const file = open(path, mode);
+    const read = file.read.bind(file);
+    file.read = (into, position) => {
+      const bad = sectors.get(path) ?? -1;
+      if (bad < position || bad >= position + into.length) return read(into, position);
+      throw new DiskError("cannot read: EIO", { path, cause: { code: "EIO" } });
+    };
+    return file;
+  };
+  return sectors;
+}
