@@ -38,6 +38,14 @@ export class DiskError extends Error {
   }
 }
 
+const UNREADABLE = new Set(["EIO", "EBADMSG", "EUCLEAN"]);
+
+/** Returns true if a read has failed for a bad sector, or for a checksum of the file system. */
+export function isBadSector(error: unknown): error is DiskError {
+  if (!(error instanceof DiskError)) return false;
+  return UNREADABLE.has((error.cause as NodeJS.ErrnoException | undefined)?.code ?? "");
+}
+
 /** No room for what was to be written. No page was dropped: who can do without the file may remove it and go on. */
 export class DiskFullError extends DiskError {
   override readonly name = "DiskFullError";

@@ -379,6 +379,10 @@ const ENGINE = {
     default: "auto",
     help: "Whether lookups read past the page cache. `auto` does so while the tables are over twice the memory of the container or machine, and the page cache has under a third of the blocks that are read.",
   }),
+  "engine-scrub-seconds": settable("engine", integer({ min: 0, max: 31_536_000 }), {
+    default: "604800",
+    help: "Time in which the scrub verifies all SSTables once, at an even rate of at most 256 MiB a second. 0 turns it off.",
+  }),
   "engine-warm-up-ms": fixed("engine", integer({ min: 0, max: 60_000 }), {
     default: "3000",
     help: "Longest time for which a standalone server with 32 MiB of data or more runs commands on a scratch store before it listens, so that their code is compiled. A replica does so in the background, for up to ten times as long. 0 turns both off.",

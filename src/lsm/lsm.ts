@@ -10,6 +10,7 @@
  */
 
 import { assert } from "../base/assert.ts";
+import type { CorruptionError } from "../base/errors.ts";
 import { SPACE_COUNT, STORED_SLOT_COUNT } from "../base/slots/database.ts";
 import type { Space } from "./compaction/compaction-pick.ts";
 import { Compactor, type ReclaimGoal } from "./compaction/compactor.ts";
@@ -17,6 +18,7 @@ import { FarParts } from "./compaction/far-parts.ts";
 import type { FullOutcome } from "./compaction/full-compaction.ts";
 import { MergeDebt } from "./compaction/merge-debt.ts";
 import { ITERATOR_LOOKUPS, WriteBurst } from "./compaction/write-burst.ts";
+import { Corruption } from "./corruption.ts";
 import type { NameSearch, RecordIterator } from "./keys/iterator.ts";
 import type { KeyQuery, RecordView } from "./keys/order-key.ts";
 import type { LsmOptions } from "./lsm-options.ts";
@@ -93,6 +95,7 @@ export class Lsm {
   readonly layout: TableLayout;
   readonly debt: MergeDebt;
   readonly sweeps: TableSweeps;
+  readonly corruption: Corruption;
   readonly farParts: FarParts;
   #surveying: Promise<void> | undefined = undefined;
   /** Positions at which all new tables are cut, so that each merge takes a small part of the data. */
@@ -127,7 +130,9 @@ export class Lsm {
     );
     this.#baseCounts = countsOf(this.#tables.state);
     this.#deletions.setCommitted(this.#tables.state.rangeDeletions);
-    this.sweeps = new TableSweeps(options, this.#tuning, this.#tables);
+    this.corruption = new Corruption(options, this.#tables, (id) => this.#compactor.pardon(id));
+    const onDamage = (error: CorruptionError) => this.noteDamage(error);
+    this.sweeps = new TableSweeps({ ...options, onDamage }, this.#tuning, this.#tables);
     this.farParts = new FarParts({
       tables: this.#tables,
       seed: options.hashSeed,
@@ -143,6 +148,7 @@ export class Lsm {
       tables: this.#tables,
       deletions: this.#deletions,
       ...options,
+      onDamage,
       tuning: this.#tuning,
       // A busy store merges level 0 soon anyway.
       isOutdated: (table, level) =>
@@ -199,6 +205,12 @@ export class Lsm {
   /** Whether merges have met a damaged table, which they now leave out. */
   get hasDamage(): boolean {
     return this.#compactor.hasDamage;
+  }
+
+  /** Reports damage that work in the background has met, and has its table verified. */
+  noteDamage(error: CorruptionError): void {
+    this.#options.onDamage?.(error);
+    this.corruption.suspect(error.path);
   }
 
   /** The share of its records that the running flush has written. */
@@ -418,6 +430,7 @@ export class Lsm {
         progress: this.#flushProgress,
       });
       if (result === undefined) return false;
+      for (const id of result.damagedIds ?? []) this.#tables.suspects.add(id);
       await this.#tables.apply((current) =>
         this.#flushEdit(current, result, { knownDeltas, flushedSequence }),
       );
@@ -478,6 +491,7 @@ export class Lsm {
     this.#burst.look(space === "busy" ? roomBytes : 0, this.#tables.state.levels);
     this.#isResting = space === "resting";
     this.#compactor.maintain(space);
+    this.corruption.maintain();
     this.#surveyFarParts();
   }
 
@@ -556,7 +570,12 @@ export class Lsm {
     assert(!this.#flushing, "no flush is in progress at close");
     if (this.#closing) return;
     this.#closing = true;
-    await Promise.allSettled([this.#compactor.close(), this.sweeps.running, this.#surveying]);
+    await Promise.allSettled([
+      this.#compactor.close(),
+      this.sweeps.running,
+      this.corruption.close(),
+      this.#surveying,
+    ]);
     // The executor is told of tables that the last edits take away.
     await this.#tables.settled();
     await this.#options.executor.close();

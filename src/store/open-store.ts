@@ -81,7 +81,7 @@ export async function openStore(options: OpeningOptions): Promise<OpenedStore> {
   const data = { lsm, memtable, counts, seed, slotMoves, ...(await systemStateOf(lsm, seed)) };
   const replay = new Replay({
     ...{ ...data, applyEntry, lostRoot: LOST_ROOT },
-    onLost: (message) => options.onDamage?.(new CorruptionError(message, { path: directory })),
+    onLost: (message) => lsm.corruption.noteLoss(new CorruptionError(message, { path: directory })),
   });
   const deletions: number[] = [];
   const replica =
@@ -110,6 +110,7 @@ export async function openStore(options: OpeningOptions): Promise<OpenedStore> {
     segments: recovered.segments,
     epochs: recovered.epochs,
     firstSendable: recovered.firstSendable,
+    onDamage: options.onDamage,
     segmentRecordsMax: segmentRecordsMax(segmentBytes),
     onFormat,
   });

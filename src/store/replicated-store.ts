@@ -8,14 +8,14 @@
  * itself keeps all frames; the next writer decides which of them go (ReplicaLog.truncateAfter). The Worker stays.
  * After a handover everything is committed, and the store stays open.
  *
- * install() opens the directory again with a checkpoint in place of log and tables.
+ * install() opens the directory again with a checkpoint in place of log and tables; renew() in place of the tables alone.
  */
 import { assert } from "../base/assert.ts";
 import { sleep } from "../base/clock.ts";
 import type { StorageExecutor } from "../lsm/worker/storage-executor.ts";
 import type { EpochRun } from "../wal/epoch-runs.ts";
 import type { Log } from "../wal/log.ts";
-import { type Checkpoint, captureCheckpoint } from "./directory/checkpoint.ts";
+import { advanceCheckpoint, type Checkpoint, captureCheckpoint } from "./directory/checkpoint.ts";
 import {
   type CheckpointStaging,
   canContinueStaged,
@@ -141,6 +141,32 @@ export class ReplicatedStore {
     arenas.reclaim();
     this.#opened = await openReplica({ ...this.#options, arenas }, 0);
     return this.store;
+  }
+
+  /**
+   * Replaces the tables by those of a checkpoint, and keeps every frame from the checkpoint's on. Returns false if the data has
+   * stayed as it was. REQUIRES: as install(); a replica that has committed that frame, and all up to `commitIndex`.
+   */
+  async renew(
+    checkpoint: Pick<CheckpointStaging, "install" | "keepLog">,
+    commitIndex: number,
+  ): Promise<boolean> {
+    const { log, segments } = this.#opened.parts;
+    const { arenas } = segments;
+    await abandon(this.store);
+    const isRenewed = checkpoint.keepLog(log.segments);
+    if (isRenewed) checkpoint.install();
+    else discardStaged(this.#options.fileSystem, this.#options.directory);
+    await untilRoom(this.#options);
+    arenas.reclaim();
+    const replication = { ...this.#options.replication, durableIndex: log.durableIndex };
+    this.#opened = await openReplica({ ...this.#options, arenas, replication }, commitIndex);
+    return isRenewed;
+  }
+
+  /** See advanceCheckpoint(). */
+  advanceCheckpoint(index: number): boolean {
+    return this.store.housekeeping.mayWrite && advanceCheckpoint(this.#opened.parts, index);
   }
 
   /** Returns undefined if there can be none now. REQUIRES: release() is called before the store is replaced. */

@@ -58,6 +58,8 @@ export interface StoreOptions {
   readonly marksFrom?: number;
   /** Set if the node is one of several: the store then opens as a replica. */
   readonly replication?: ReplicationStart;
+  /** Returns the time in which the scrub reads all tables; 0 or undefined if there is no scrub. */
+  scrubSeconds?(): number;
   /** Set if the node has a backup: the store keeps files for it. */
   readonly backup?: BackupHold | undefined;
   /** Takes the unexpected errors of units. Without it they are fatal. */

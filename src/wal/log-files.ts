@@ -50,6 +50,8 @@ export class LogFiles {
   #hasRemovedNames = false;
   /** Number of the first segment whose records are not all in tables. */
   #deletableBefore = 0;
+  /** Earlier frames are of no use to other nodes, since one of them is damaged. */
+  #firstUseful = 0;
   readonly kept: Readonly<Record<LogKeeper, KeptLog>> = {
     nodes: new KeptLog(),
     backup: new KeptLog(),
@@ -113,6 +115,13 @@ export class LogFiles {
     this.deleteOld(durableIndex);
   }
 
+  /** Counts the frames before `first` as deleted. Only the backup still keeps their files: it can use the sound ones. */
+  giveUpBefore(first: number, durableIndex: number): void {
+    this.#firstUseful = first;
+    this.onDeleted?.(first, true);
+    this.deleteOld(durableIndex);
+  }
+
   /** Deletes what can go now that frames up to `durableIndex` are durable, and committed. */
   deleteOld(durableIndex: number): void {
     let deletable = 0;
@@ -143,13 +152,11 @@ export class LogFiles {
   }
 
   /** Returns how many of the first `deletable` files, which take `deletableBytes`, the retention lets go. */
-  #countUnclaimed(
-    { retention, roomBytes }: KeptLog,
-    deletable: number,
-    deletableBytes: number,
-  ): number {
+  #countUnclaimed(kept: KeptLog, deletable: number, deletableBytes: number): number {
+    const { retention, roomBytes } = kept;
     if (retention === undefined) return deletable;
-    const { from, filesMax = Number.POSITIVE_INFINITY } = retention;
+    const from = Math.max(retention.from, kept === this.kept.backup ? 0 : this.#firstUseful);
+    const { filesMax = Number.POSITIVE_INFINITY } = retention;
     const bytesMax = Math.min(retention.bytesMax, roomBytes);
     const { segments } = this;
     let count = 0;

@@ -1,8 +1,15 @@
 /**
  * Frames as the bytes that they have in the log, for other nodes: out of an arena as long as it is there, without a copy,
- * else out of the file, off the event loop.
+ * else out of the file, off the event loop. Frames from a file are verified.
  */
-import { type ArenaViews, FRAME_HEADER_BYTES, FRAME_MAGIC, readUint64 } from "./frame.ts";
+import { isBadSector } from "../base/errors.ts";
+import {
+  type ArenaViews,
+  FRAME_HEADER_BYTES,
+  FRAME_MAGIC,
+  frameLengthAt,
+  readUint64,
+} from "./frame.ts";
 import type { Segment } from "./segment.ts";
 
 export interface FrameBytes {
@@ -14,12 +21,16 @@ export interface FrameBytes {
 
 /** Of a file so much is read at least: a marked frame before the wanted one, and that. */
 const FILE_READ_BYTES_MIN = 64 * 1024;
+/** A file is damaged if so many reads in a row are wrong. */
+const READS_MAX = 2;
 
 export class LogReader {
   readonly #segments: readonly Segment[];
+  readonly #onDamaged: (segment: Segment) => void;
 
   /** Segments whose files exist, oldest first; changes as the log does. */
-  constructor(segments: readonly Segment[]) {
+  constructor(segments: readonly Segment[], onDamaged: (segment: Segment) => void) {
+    this.#onDamaged = onDamaged;
     this.#segments = segments;
   }
 
@@ -35,12 +46,26 @@ export class LogReader {
     const segment = this.#segments.findLast(
       ({ firstIndex, lastIndex }) => firstIndex <= from && from <= lastIndex,
     );
-    if (segment === undefined) return undefined;
+    if (segment === undefined || to < from) return undefined;
     const last = Math.min(to, segment.lastIndex);
-    if (!segment.isResident) return readFile(segment, from, last, bytesMax);
+    if (!segment.isResident) return this.#readStored(segment, from, last, bytesMax);
     const mark = segment.markBefore(from);
     const wanted = { mark: mark.index, from, last, bytesMax };
     return framesIn(segment.arena, mark.offset, segment.writtenEnd, wanted);
+  }
+
+  async #readStored(
+    segment: Segment,
+    from: number,
+    last: number,
+    bytesMax: number,
+  ): Promise<FrameBytes | undefined> {
+    for (let tries = 0; tries < READS_MAX; tries++) {
+      const frames = await readFile(segment, from, last, bytesMax);
+      if (frames !== undefined || !segment.isFileOpen) return frames;
+    }
+    this.#onDamaged(segment);
+    return undefined;
   }
 }
 
@@ -77,10 +102,10 @@ function framesIn(
   return { bytes: arena.bytes.subarray(first, at), first: wanted.from, last };
 }
 
-/** Length of the frame at `at`, 0 when it is not whole. Who gets it verifies its checksum. */
+/** Length of the frame at `at`, 0 when it is not whole. */
 function lengthAt(arena: ArenaViews, at: number, end: number): number {
   if (at + FRAME_HEADER_BYTES > end || arena.words[at >>> 2] !== FRAME_MAGIC) return 0;
-  const length = arena.words[(at >>> 2) + 1]!;
+  const length = arena.words[(at >>> 2) + 1]! >>> 0;
   return at + length > end ? 0 : length;
 }
 
@@ -92,6 +117,17 @@ function announcedEnd(arena: ArenaViews, end: number, skipped: number): number {
   return at;
 }
 
+function isSound(views: ArenaViews, { bytes }: FrameBytes): boolean {
+  const end = bytes.byteOffset + bytes.length;
+  for (let at = bytes.byteOffset; ; ) {
+    const length = frameLengthAt(views, at, end);
+    if (length === 0) return false;
+    at += length;
+    if (at === end) return true;
+  }
+}
+
+/** Returns undefined if the file does not give the frames as they were written. */
 async function readFile(
   segment: Segment,
   from: number,
@@ -107,10 +143,14 @@ async function readFile(
       const views = newViews(Math.min(size, rest));
       const read = await segment.file.readAsync(views.bytes, mark.offset);
       const frames = framesIn(views, 0, read, wanted);
-      if (frames !== undefined || size >= rest) return frames;
+      if (frames !== undefined) return isSound(views, frames) ? frames : undefined;
+      if (size >= rest) return undefined;
       // The frame may be as long as a wide segment.
       size = Math.max(2 * size, announcedEnd(views, read, from - mark.index));
     }
+  } catch (error) {
+    if (!isBadSector(error)) throw error;
+    return undefined;
   } finally {
     segment.endRead();
   }

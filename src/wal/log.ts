@@ -15,7 +15,7 @@
 
 import { assert } from "../base/assert.ts";
 import type { FileSystem } from "../base/disk/file-system.ts";
-import { StoreFault } from "../base/errors.ts";
+import { CorruptionError, StoreFault } from "../base/errors.ts";
 import { takeBytes } from "../base/memory/loans.ts";
 import type { HashSeed } from "../base/record/order-hash.ts";
 import { findMalformed } from "../base/record/record-form.ts";
@@ -42,6 +42,9 @@ export const LOG_START: LogPosition = {
   format: 1,
 };
 
+const KEPT_LOG_DAMAGED =
+  "log that is kept for other nodes is damaged: a node that needs it gets a copy";
+
 export interface LogOptions {
   readonly seed: HashSeed;
   readonly position: LogPosition;
@@ -54,6 +57,8 @@ export interface LogOptions {
   readonly segmentRecordsMax?: number;
   /** Before the first frame of a higher format: makes the directory say so, durably. */
   onFormat?(format: number): void;
+  /** Called when a file that is kept for other nodes cannot be read. Tables have its records. */
+  readonly onDamage?: ((error: CorruptionError) => void) | undefined;
 }
 
 /** Whom received frames are given to. */
@@ -78,7 +83,7 @@ export class Log {
   #epoch: number;
   readonly #epochs: EpochRuns;
   readonly #segmentRecordsMax: number;
-  readonly #firstSendable: number;
+  #firstSendable: number;
   readonly #onFormat: ((format: number) => void) | undefined;
   #format: number;
   readonly #reader: LogReader;
@@ -118,7 +123,13 @@ export class Log {
     this.#epochs = options.epochs ?? new EpochRuns();
     this.#files = new LogFiles(fileSystem, directory, options.segments, this.#epochs);
     this.#segments = this.#files.segments;
-    this.#reader = new LogReader(this.#segments);
+    const { onDamage } = options;
+    this.#reader = new LogReader(this.#segments, ({ lastIndex, file }) => {
+      if (lastIndex < this.#firstSendable) return;
+      onDamage?.(new CorruptionError(KEPT_LOG_DAMAGED, { path: file.path }));
+      this.#firstSendable = lastIndex + 1;
+      this.#files.giveUpBefore(this.#firstSendable, this.#deletableIndex);
+    });
     this.#segmentRecordsMax = options.segmentRecordsMax ?? Number.POSITIVE_INFINITY;
     this.#firstSendable = options.firstSendable ?? 0;
     const position = options.position;

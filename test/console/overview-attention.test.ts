@@ -194,6 +194,8 @@ describe("concernsOf", () => {
     [having({ diskFreeBytes: 1.5 * GIB, diskFreeMinBytes: GIB }), "nearly full disk: 1.5 GiB free"],
     [having({ diskFreeBytes: 9 * GIB, dataBytes: 100 * GIB }), "nearly full disk: 9.0 GiB free"],
     [having({ dataBytes: 85, dataLimitBytes: 100 }), "is near `max-data`"],
+    [having({ diskHealth: "stalled" }), "has a stalled disk"],
+    [having({ diskHealth: "corrupt" }), "has corrupt data"],
     [having({ writePressure: 0.2 }), "slows writes down"],
     [having({ isRestartingMove: true }), "started a move of slots again"],
     [having({ internalErrors: 2 }), "2 internal errors"],

@@ -3,6 +3,7 @@
  * last node is traced, so that it can be opened as power failures would have left it.
  */
 import { expect } from "bun:test";
+import type { Checkpoint } from "../../src/store/directory/checkpoint.ts";
 import { CheckpointStaging } from "../../src/store/directory/checkpoint-staging.ts";
 import type { Store } from "../../src/store/store.ts";
 import { CrashStates } from "../support/crash-states.ts";
@@ -77,15 +78,7 @@ export abstract class ModelWorld<Contents> extends World {
     await this.writer.session.flush();
     const checkpoint = await this.writer.replicated.checkpoint();
     if (checkpoint === undefined) return;
-    const staging = new CheckpointStaging(node.fileSystem, "/data");
-    for (const [number, { name, bytes }] of checkpoint.files.entries()) {
-      const content = new Uint8Array(bytes);
-      await checkpoint.read(number, 0, content);
-      staging.write(name, content, 0);
-      await staging.finish(name);
-    }
-    for (const _ of staging.complete(checkpoint));
-    checkpoint.release();
+    const staging = await stage(checkpoint, node);
     // The checkpoint may end before the node's log does.
     const durable = Math.min(checkpoint.last, node.log.durableIndex);
     node.truncation = { table: node.table, durable };
@@ -94,6 +87,23 @@ export abstract class ModelWorld<Contents> extends World {
     node.durable = node.last;
     await this.check(node);
     await this.catchUp();
+  }
+
+  /** Gives a replica the writer's tables under its own log, after `meanwhile`. Returns whether it has taken them. */
+  async renew(node: Node, meanwhile: () => Promise<void>): Promise<boolean> {
+    const index = this.writer.last + 1;
+    do await this.catchUp();
+    while (!this.writer.replicated.advanceCheckpoint(index));
+    const staging = await stage((await this.writer.replicated.checkpoint())!, node);
+    await meanwhile();
+    const { last } = node;
+    const isRenewed = await node.replicated.renew(staging, node.replicated.replica.appliedIndex);
+    node.session.store = node.replicated.store;
+    if (node.last !== last)
+      throw new Error(`a renewal has cut the log from ${last} to ${node.last}`);
+    node.durable = last;
+    await this.check(node);
+    return isRenewed;
   }
 
   /** Checks the states in which a power failure may have left the traced disk, at about `count` random moments. */
@@ -137,4 +147,17 @@ export abstract class ModelWorld<Contents> extends World {
     const kept = Math.min(durable, committed, table.commonPrefix(this.writer.table));
     return { history: [...this.#history], kept };
   }
+}
+
+async function stage(checkpoint: Checkpoint, node: Node): Promise<CheckpointStaging> {
+  const staging = new CheckpointStaging(node.fileSystem, "/data");
+  for (const [number, { name, bytes }] of checkpoint.files.entries()) {
+    const content = new Uint8Array(bytes);
+    await checkpoint.read(number, 0, content);
+    staging.write(name, content, 0);
+    await staging.finish(name);
+  }
+  for (const _ of staging.complete(checkpoint));
+  checkpoint.release();
+  return staging;
 }

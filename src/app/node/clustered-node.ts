@@ -17,6 +17,7 @@ import { forgetNode } from "../../cluster/formation/forget-node.ts";
 import type { SetShape } from "../../cluster/formation/placement.ts";
 import { ClusterNode } from "../../cluster/node/cluster-node.ts";
 import { ReplicationView } from "../../cluster/node/replication-view.ts";
+import { SickDiskWatch } from "../../cluster/node/sick-disk.ts";
 import { takeOver } from "../../cluster/node/take-over.ts";
 import { TransportPeers } from "../../cluster/node/transport-peers.ts";
 import type { ReplicationOptions } from "../../cluster/replication/options.ts";
@@ -87,6 +88,7 @@ export class ClusteredNode implements RunningNode {
   #arrivals!: SlotArrivals;
   #users!: NodeUsers;
   #fullDisk!: FullDiskHandover;
+  #sickDisk!: SickDiskWatch;
   /** Undefined without a sentinel-port. */
   #sentinel: NodeSentinel | undefined = undefined;
   /** Undefined without backup-to. */
@@ -137,6 +139,7 @@ export class ClusteredNode implements RunningNode {
     this.#endSigns?.();
     this.#servedSets.stop();
     this.#fullDisk.stop();
+    this.#sickDisk.stop();
     this.#node.candidacy.withdraw();
     // The successor would continue the archive, but all nodes may be stopping.
     await this.#archiver?.drain(LAST_ARCHIVE_MS);
@@ -259,6 +262,7 @@ export class ClusteredNode implements RunningNode {
       logger: this.#log,
       onFatal,
     });
+    this.#sickDisk = new SickDiskWatch({ node: this.#node, clock, logger: this.#log });
     this.#servedSets = new ServedSets({
       nodeId: this.#node.identity.nodeId,
       topology: this.#node.topology,

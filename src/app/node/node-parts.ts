@@ -113,6 +113,7 @@ export function storeOptions(parts: NodeParts): CommonStoreOptions {
     syncPolicy: config.get("appendfsync"),
     compression: () => config.get("engine-compression"),
     minFreeDiskBytes: () => config.get("min-free-disk"),
+    scrubSeconds: () => config.get("engine-scrub-seconds"),
     eviction: () => ({
       policy: config.get("maxmemory-policy"),
       limitBytes,

@@ -2,6 +2,7 @@
  * The messages about checkpoints between the nodes of a set, for purpose `bulk`:
  *
  *     writer                              node
+ *       ◄─ want ───────────────────────────         only from a node with corrupt tables; writers up to 0.9.0 log and drop it
  *       ── offer (size, position) ─────────►        repeated until the node fetches
  *       ◄─ fetch (file, offset, length) ───         several at a time: these are the writer's credit
  *       ── chunk (bytes) ──────────────────►        at the writer's configured rate
@@ -40,7 +41,7 @@ const HEAD_BYTES = 24;
 const HEAD_BYTES_MAX = 1024 * 1024;
 const MAGIC = 0x43766b64;
 const VERSION = 1;
-const TYPES = ["offer", "fetch", "chunk", "end"] as const;
+const TYPES = ["offer", "fetch", "chunk", "end", "want"] as const;
 const OUTCOMES = ["installed", "unneeded", "failed", "gone"] as const;
 
 /** The end of a transfer. "gone": the writer no longer has the checkpoint. The node sends the others. */
@@ -84,7 +85,18 @@ export interface CheckpointEnd {
   readonly outcome: CheckpointOutcome;
 }
 
-export type CheckpointMessage = CheckpointOffer | CheckpointFetch | CheckpointChunk | CheckpointEnd;
+interface CheckpointWant {
+  readonly type: "want";
+  /** 0: there is no checkpoint yet. */
+  readonly id: number;
+}
+
+export type CheckpointMessage =
+  | CheckpointWant
+  | CheckpointOffer
+  | CheckpointFetch
+  | CheckpointChunk
+  | CheckpointEnd;
 
 /** Returns the parts of the message. Borrows a chunk's bytes. */
 export function encodeCheckpoint(message: CheckpointMessage): Uint8Array[] {
@@ -117,6 +129,8 @@ function numbersOf(message: CheckpointMessage): number[] {
       return [message.id, message.file, message.offset, message.length];
     case "chunk":
       return [message.id, message.file, message.offset];
+    case "want":
+      return [message.id];
     case "end":
       return [message.id, OUTCOMES.indexOf(message.outcome)];
   }
@@ -172,6 +186,8 @@ function readFields(
       };
     case "chunk":
       return { type, id, file: reader.varint(), offset: reader.varint(), bytes: bytes! };
+    case "want":
+      return { type, id };
     case "end": {
       const outcome = OUTCOMES[reader.varint()];
       return outcome && { type, id, outcome };

@@ -6,6 +6,7 @@
  * Received files go to a staging directory (checkpoint-staging.ts). The node's own data stays unchanged until the member
  * accepts the checkpoint. It accepts only if its log has no frames that the checkpoint lacks and that could be committed
  * (Member.needsCheckpoint). If the node has caught up meanwhile, or has promised a later epoch, it drops the checkpoint.
+ * A node with corrupt data takes the tables of a checkpoint that its log has passed (renewal.ts).
  *
  * If the disk has no room for both, the node's own data goes first, provided that the set can do without it (old-copy.ts).
  *
@@ -41,6 +42,7 @@ import {
   encodeCheckpoint,
 } from "./checkpoint-codec.ts";
 import { ChunkWindow } from "./chunk-window.ts";
+import type { Renewal } from "./renewal.ts";
 import { TransferProgress } from "./transfer-progress.ts";
 
 const TICK_MS = 250;
@@ -62,12 +64,13 @@ export interface CheckpointReceiverOptions {
   readonly directory: string;
   readonly clock: Clock;
   readonly logger: Logger;
+  readonly renewal: Pick<Renewal, "onBegun" | "takes" | "tick">;
   /** Bytes in one request. */
   readonly chunkBytes: number;
   /** Disk space that must stay free. */
   spareDiskBytes(): number;
   /** Undefined until this node has found its replica set. */
-  member(): Pick<SetMember, "needsCheckpoint" | "install" | "status"> | undefined;
+  member(): Pick<SetMember, "needsCheckpoint" | "install" | "renew" | "status"> | undefined;
   /** Bytes of the node's own log and tables. */
   storedBytes(): number;
   /** Returns true if these may go before the checkpoint of the writer of `epoch` has come. */
@@ -159,14 +162,15 @@ export class CheckpointReceiver {
     }
     // The last transfer may still be syncing a file.
     if (this.#workCount > 0 || this.#isDropping) return;
-    if (!this.#isNeeded(offer)) {
+    const isNeeded = this.#isNeeded(offer);
+    if (!isNeeded && !this.#options.renewal.takes(offer)) {
       this.#sendEnd(from, offer.id, "unneeded");
       return;
     }
     this.refusal = undefined;
     const refusal = this.#refusalOf(offer);
     if (refusal === undefined) this.#begin(from, offer, nowMs);
-    else if (refusal.reason === "old-copy" && this.#options.mayDropData(offer.epoch))
+    else if (isNeeded && refusal.reason === "old-copy" && this.#options.mayDropData(offer.epoch))
       this.#dropData(from, offer, refusal);
     else this.#refuse(from, offer, refusal);
   }
@@ -194,6 +198,7 @@ export class CheckpointReceiver {
     const { fileSystem, directory, clock, logger, chunkBytes } = this.#options;
     const { bytes, last, epoch } = offer;
     logger.info({ node: from, epoch, bytes, last }, "a checkpoint begins to come");
+    this.#options.renewal.onBegun();
     const window = new ChunkWindow({ chunkBytes, chunksMax: CHUNKS_MAX, retryMs: RETRY_MS });
     window.add(offer.manifestBytes);
     window.add(offer.logBytes);
@@ -313,23 +318,32 @@ export class CheckpointReceiver {
   /** Asks the member to install the checkpoint. If the log is busy, the next tick tries again. */
   #install(transfer: Transfer): void {
     const { from, offer, staging } = transfer;
-    if (!this.#isNeeded(offer)) {
+    const isNeeded = this.#isNeeded(offer);
+    if (!isNeeded && !this.#options.renewal.takes(offer)) {
       this.#drop(transfer, "it is not needed any more");
       this.#sendEnd(from, offer.id, "unneeded");
       return;
     }
-    const isBegun = this.#options.member()!.install(staging, () => {
+    const onDone = (isTaken = true): void => {
       this.#transfer = undefined;
       const { elapsedMs } = transfer.progress;
-      this.#options.logger.info({ node: from, last: offer.last, elapsedMs }, "became a copy");
-      this.#sendEnd(from, offer.id, "installed");
-    });
+      const text = isTaken
+        ? "became a copy"
+        : "a checkpoint is dropped: the log cannot continue it";
+      this.#options.logger.info({ node: from, last: offer.last, elapsedMs }, text);
+      this.#sendEnd(from, offer.id, isTaken ? "installed" : "unneeded");
+    };
+    const member = this.#options.member()!;
+    const isBegun = isNeeded
+      ? member.install(staging, onDone)
+      : member.renew(staging, offer.last, onDone);
     if (isBegun) transfer.phase = "installing";
   }
 
   #tick(): void {
     const transfer = this.#transfer;
     try {
+      this.#options.renewal.tick(transfer !== undefined || this.#isDropping);
       if (transfer === undefined) {
         this.#forgetIfCaughtUp();
         return;

@@ -62,6 +62,8 @@ export interface CheckpointSenderOptions {
   maySendTo(node: string): boolean;
   /** 0 means no limit. May change at any time. */
   bytesPerSecond(): number;
+  /** Has a table of this node verified. */
+  suspect(path: string): void;
   /** Returns a random integer. */
   newId(): number;
   onFatal(error: Error): void;
@@ -258,7 +260,12 @@ export class CheckpointSender {
   #onEnd(transfer: Transfer, outcome: CheckpointOutcome): void {
     const { logger, log } = this.#options;
     const checkpoint = transfer.checkpoint;
-    if (outcome === "failed") this.refusedBy = transfer.to;
+    if (outcome === "failed") {
+      this.refusedBy = transfer.to;
+      // The node verifies each table when it has all of it, so the last one is the likely cause.
+      for (const file of [...transfer.released].reverse())
+        this.#options.suspect(checkpoint!.files[file]!.name);
+    }
     if (outcome !== "installed" || checkpoint === undefined) {
       // The core names the nodes in the same order each time, so one that always refuses would always be first.
       const others = outcome === "failed" ? [...this.#passedOver] : [];
@@ -373,10 +380,11 @@ export class CheckpointSender {
     logger.info({ node: to, elapsedMs: progress.elapsedMs }, `end of a checkpoint: ${reason}`);
   }
 
-  /** Ends the transfer. A damaged table does not end this node here: its readers and merges find the damage, too. */
+  /** Ends the transfer. A damaged table does not end this node. */
   #onError(error: Error): void {
     if (this.#transfer !== undefined) this.#end(error.message);
-    if (!(error instanceof CorruptionError)) this.#options.onFatal(error);
+    if (error instanceof CorruptionError) this.#options.suspect(error.path);
+    else this.#options.onFatal(error);
   }
 }
 

@@ -6,10 +6,11 @@ import type { Logger } from "../../base/logger.ts";
 import type { FormatGate } from "../format-gate.ts";
 import type { SetMember } from "../member/set-member.ts";
 import type { CheckpointStatus } from "../replication-status.ts";
-import { CHUNK_BYTES, decodeCheckpoint } from "./checkpoint-codec.ts";
+import { CHUNK_BYTES, decodeCheckpoint, encodeCheckpoint } from "./checkpoint-codec.ts";
 import { CheckpointReceiver } from "./checkpoint-receiver.ts";
 import { type CheckpointLog, CheckpointSender } from "./checkpoint-sender.ts";
 import { Healing, type HealingOptions } from "./healing.ts";
+import { Renewal, type RenewalOptions } from "./renewal.ts";
 
 const ID_BYTES = 6;
 
@@ -34,7 +35,7 @@ export interface CheckpointsOptions {
   readonly directory: string;
   readonly clock: Clock;
   readonly logger: Logger;
-  readonly log: CheckpointLog & { readonly storedBytes: number };
+  readonly log: CheckpointLog & RenewalOptions["log"] & { readonly storedBytes: number };
   readonly peers: BulkPort;
   readonly gate: Pick<FormatGate, "maySendTo">;
   readonly pace: CheckpointPace;
@@ -44,6 +45,8 @@ export interface CheckpointsOptions {
   member(): SetMember | undefined;
   /** Returns true if the node's data may go before the checkpoint of the writer of `epoch` has come. */
   mayDropData(epoch: number): boolean;
+  /** Called with each offer. That node will lack the log before the checkpoint, and may be the next writer. */
+  onOffer?(): void;
   random(bytes: number): Uint8Array;
   onFatal(error: Error): void;
 }
@@ -52,14 +55,25 @@ export class Checkpoints {
   readonly #logger: Logger;
   readonly #sender: CheckpointSender;
   readonly #receiver: CheckpointReceiver;
+  readonly #renewal: Renewal;
+  readonly #onOffer: CheckpointsOptions["onOffer"];
   #healing: Healing | undefined = undefined;
 
   constructor(options: CheckpointsOptions) {
     const { fileSystem, directory, clock, logger, log, peers, pace, random } = options;
     this.#logger = logger;
     const common = { clock, logger, member: options.member, onFatal: options.onFatal };
+    this.#onOffer = options.onOffer;
+    this.#renewal = new Renewal({
+      ...common,
+      log,
+      sendWant: (to) =>
+        peers.sendBulk(to, encodeCheckpoint({ type: "want", id: 0 }), () => undefined),
+      offer: (node) => this.offer(node),
+    });
     this.#sender = new CheckpointSender({
       ...common,
+      suspect: (path) => this.#renewal.suspect(path),
       log,
       maySendTo: (node) => options.gate.maySendTo(node),
       send: (to, parts, release) => peers.sendBulk(to, parts, release),
@@ -68,6 +82,7 @@ export class Checkpoints {
     });
     this.#receiver = new CheckpointReceiver({
       ...common,
+      renewal: this.#renewal,
       fileSystem,
       directory,
       chunkBytes: pace.chunkBytes ?? CHUNK_BYTES,
@@ -87,13 +102,16 @@ export class Checkpoints {
 
   /** Watches the set's members until this node is the writer no more. */
   serve(options: Omit<HealingOptions, "sender">): Healing {
+    this.#renewal.releaseLog();
     this.#healing = new Healing({ ...options, sender: this.#sender });
     return this.#healing;
   }
 
   /** Offers `node` a checkpoint. Repeated calls do no harm. */
   offer(node: string): void {
+    if (this.#renewal.withholdsCopies) return;
     this.#sender.offer(node);
+    this.#onOffer?.();
   }
 
   /** Handles a message. The parts are borrowed until this returns. */
@@ -103,6 +121,7 @@ export class Checkpoints {
       this.#logger.warn({ peer: from }, "a message about checkpoints that cannot be read");
       return;
     }
+    if (message.type === "want" && this.#sender.status === undefined) this.#renewal.onWant(from);
     if (message.type === "fetch" || message.type === "end") this.#sender.receive(from, message);
     if (message.type !== "fetch") this.#receiver.receive(from, message);
   }
@@ -111,6 +130,7 @@ export class Checkpoints {
   leaveStore(): Promise<void> {
     this.#healing?.stop();
     this.#healing = undefined;
+    this.#renewal.leaveStore();
     return this.#sender.stop();
   }
 

@@ -13,6 +13,9 @@ import type { EpochRun } from "../../wal/epoch-runs.ts";
 /** A checkpoint that is complete and verified. */
 export type InstallableCheckpoint = Pick<CheckpointStaging, "install">;
 
+/** One of which a log can take the tables alone. */
+export type RenewingCheckpoint = Pick<CheckpointStaging, "install" | "keepLog">;
+
 /** The frames [first, last], byte for byte. Borrowed: valid until the current event is over. */
 export interface WholeFrames {
   readonly bytes: Uint8Array;
@@ -65,6 +68,8 @@ export interface ReplicatedLog {
   follow(commit: number, last: number): Promise<void>;
   /** Replaces all data by the checkpoint, durably. Returns the new extent of the log, all of it committed. */
   install(checkpoint: InstallableCheckpoint): Promise<LogStanding>;
+  /** Replaces only the tables, and shows all up to `commit` again. Returns false if they have stayed. No later frame is lost. */
+  renew(checkpoint: RenewingCheckpoint, commit: number): Promise<boolean>;
   /** Returns false unless a flush has no room. Otherwise appends and commits do nothing until install(), which has to follow. */
   abandonIfFull(): boolean;
   /** Closes and writes the open frame. */

@@ -29,7 +29,7 @@ import type { Append, Message } from "../replication/message.ts";
 import type { ReplicationOptions } from "../replication/options.ts";
 import { FrameList, hasFrames } from "./frame-list.ts";
 import { FrameShipper, type Peers } from "./frame-shipper.ts";
-import type { InstallableCheckpoint, ReplicatedLog } from "./replicated-log.ts";
+import type { InstallableCheckpoint, RenewingCheckpoint, ReplicatedLog } from "./replicated-log.ts";
 import { type MemberCoordinator, SetDocument } from "./set-document.ts";
 import { WorkQueue } from "./work-queue.ts";
 
@@ -312,6 +312,27 @@ export class SetMember {
       this.#generation = this.#member.logGeneration;
       events.onFollow();
       onDone();
+    });
+    return true;
+  }
+
+  /**
+   * Replaces the tables by those of a checkpoint whose frame is at `last`. The log keeps all later frames, so the core only sees it
+   * busy. Returns false if that cannot begin now.
+   */
+  renew(
+    checkpoint: RenewingCheckpoint,
+    last: number,
+    onDone: (isRenewed: boolean) => void,
+  ): boolean {
+    const { log, events } = this.#options;
+    const { commitIndex } = this;
+    if (this.#isStopped || !this.hearsWriter || commitIndex < last) return false;
+    this.#work.add(async () => {
+      await events.onStepDown();
+      const isRenewed = await log.renew(checkpoint, commitIndex);
+      events.onFollow();
+      onDone(isRenewed);
     });
     return true;
   }

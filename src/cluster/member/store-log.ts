@@ -19,6 +19,7 @@ import type {
   InstallableCheckpoint,
   LogEvents,
   LogStanding,
+  RenewingCheckpoint,
   ReplicatedLog,
   WholeFrames,
 } from "./replicated-log.ts";
@@ -54,6 +55,8 @@ export class StoreLog implements ReplicatedLog {
   #lacksRoom = false;
   /** True from abandonIfFull() until the data is replaced. */
   #isAbandoned = false;
+  /** True while renew() runs: the files and arenas of the closed log must not be used. */
+  #isRenewing = false;
 
   private constructor(replicated: ReplicatedStore, listener: Listener, options: StoreLogOptions) {
     this.#replicated = replicated;
@@ -165,6 +168,23 @@ export class StoreLog implements ReplicatedLog {
     return standing;
   }
 
+  async renew(checkpoint: RenewingCheckpoint, commit: number): Promise<boolean> {
+    this.#isRenewing = true;
+    const isRenewed = await this.#replicated.renew(checkpoint, commit);
+    this.#isRenewing = false;
+    this.#adoptStore();
+    const { firstRetained, last } = this.standing;
+    this.#listener.events?.onDeleted(firstRetained);
+    // Recovery has synced all frames.
+    this.#listener.events?.onDurable(last);
+    return isRenewed;
+  }
+
+  /** Returns true once checkpoint() would give one for renew() whose frame is at `index` or later. Call it until then. */
+  advanceCheckpoint(index: number): boolean {
+    return this.#replicated.advanceCheckpoint(index);
+  }
+
   /**
    * Makes a checkpoint from which another node can begin, and keeps the log after it for that node. Returns undefined if
    * none can be made now. `onLost` is called if the disk has no more room for its tables or for that log.
@@ -237,6 +257,7 @@ export class StoreLog implements ReplicatedLog {
     last: number,
     bytesMax: number,
   ): WholeFrames | undefined | Promise<WholeFrames | undefined> {
+    if (this.#isRenewing) return undefined;
     return this.#replicated.log.readFrames(first, last, bytesMax);
   }
 
@@ -278,6 +299,7 @@ export class StoreLog implements ReplicatedLog {
   }
 
   #keep(keeper: LogKeeper, retention: Retention | undefined): void {
+    if (this.#isRenewing) return;
     try {
       this.#replicated.log.retain(retention, keeper);
     } catch (error) {

@@ -3,10 +3,10 @@
  * resort.
  *
  *     replica-priority, cluster-replica-no-failover ─┐
- *     a full disk, a stop ───────────────────────────┴─► priority ──► Registration ──► all members rank by it
+ *     a full or sick disk, a stop ───────────────────┴─► priority ──► Registration ──► all members rank by it
  *
  * A priority only orders the members (replication/suspicion.ts), so a set never stays without a writer because of one. A node that
- * is full or stops announces 0. Otherwise its successor with priority 0 would give the role straight back.
+ * is full, sick or stops announces 0. Otherwise its successor with priority 0 would give the role straight back.
  */
 
 import type { Clock, Timer } from "../../base/clock.ts";
@@ -45,6 +45,7 @@ export class Candidacy {
   readonly #options: CandidacyOptions;
   #preference: WriterPreference;
   #isFull = false;
+  #isSick = false;
   #isStopping = false;
   /** The epoch that this node has last asked for. */
   #requestedEpoch = 0;
@@ -63,7 +64,9 @@ export class Candidacy {
   /** The priority to announce. */
   get priority(): number {
     const { priority, isManualOnly } = this.#preference;
-    return isManualOnly || this.#isFull || this.#isStopping ? LAST_RESORT : priority;
+    return isManualOnly || this.#isFull || this.#isSick || this.#isStopping
+      ? LAST_RESORT
+      : priority;
   }
 
   configure(preference: WriterPreference): void {
@@ -76,6 +79,18 @@ export class Candidacy {
   setFull(isFull: boolean): void {
     this.#isFull = isFull;
     this.#options.onPriority();
+  }
+
+  /** Notes whether the disk is corrupt, or has stalled lately (sick-disk.ts). */
+  setSick(isSick: boolean): void {
+    if (isSick === this.#isSick) return;
+    this.#isSick = isSick;
+    this.#options.onPriority();
+  }
+
+  /** Hands over to a member that is ready and whose priority is not 0, unless that has just been tried. Returns true if it has begun. */
+  offerRole(): boolean {
+    return this.#term !== undefined && this.#offerRole(this.#term.member);
   }
 
   /** Called when the node begins to stop, before its handover. */
@@ -93,6 +108,8 @@ export class Candidacy {
     const hasOther = members.some(({ nodeId }) => this.#mayLead(nodeId));
     if (this.#preference.priority === LAST_RESORT && hasOther)
       return "ERR this node has replica-priority 0: choose another replica, or change that with CONFIG SET";
+    if (this.#isSick && hasOther)
+      return "ERR the disk of this node is corrupt, or has stalled within a minute: choose another replica";
     this.#requestedEpoch = epoch + 1;
     return undefined;
   }
@@ -126,17 +143,19 @@ export class Candidacy {
     }
   }
 
-  #offerRole(member: ServingMember): void {
+  #offerRole(member: ServingMember): boolean {
     const { clock, logger } = this.#options;
     const atMs = clock.monotonicMs();
     const last = this.#attempt;
-    if (last !== undefined && atMs < last.atMs + last.pauseMs) return;
+    if (last !== undefined && atMs < last.atMs + last.pauseMs) return false;
     const { admission, successor } = member.status();
-    if (admission !== "accept" || successor === undefined || !this.#mayLead(successor)) return;
+    if (admission !== "accept" || successor === undefined || !this.#mayLead(successor))
+      return false;
     const pauseMs = Math.min(RETRY_MS_MAX, Math.max(RETRY_MS_MIN, 2 * (last?.pauseMs ?? 0)));
     this.#attempt = { successor, atMs, pauseMs };
     logger.info({ successor }, "hands over to a member whose priority is not 0");
     member.handOver(successor);
+    return true;
   }
 
   /** The priority of an absent node is not known, and it cannot claim. */

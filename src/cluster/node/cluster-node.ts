@@ -501,6 +501,7 @@ export class ClusterNode {
       directory: options.directory,
       pace: options.checkpoints,
       spareDiskBytes: () => options.store.minFreeDiskBytes(),
+      onOffer: () => options.archive?.hurry(),
       mayDropData: (epoch) => this.#mayDropData(epoch),
       random: (bytes) => options.random(bytes),
       onFatal: (error) => options.events.onFatal(error),
@@ -569,7 +570,7 @@ export class ClusterNode {
 
   #join(setId: string): void {
     if (this.#isStopped) return;
-    const { clock, logger, events, archive } = this.#options;
+    const { clock, logger, events } = this.#options;
     const { file } = this.#joined;
     const { nodeId, incarnation, promise } = file.state;
     const mover = this.#newMover(setId);
@@ -619,11 +620,7 @@ export class ClusterNode {
         onDocumentMissing: () => {
           this.#onDocumentMissing(setId).catch(events.onFatal);
         },
-        onCheckpointNeeded: (nodeId) => {
-          this.#checkpoints.offer(nodeId);
-          // That node will lack the log before the checkpoint, and may be the next writer.
-          archive?.hurry();
-        },
+        onCheckpointNeeded: (nodeId) => this.#checkpoints.offer(nodeId),
       },
     });
     this.#member = member;

@@ -45,6 +45,8 @@ export interface NodeFigures {
   readonly diskFreeBytes: number | undefined;
   readonly diskFreeMinBytes: number | undefined;
   readonly disk?: DiskFigures | undefined;
+  /** As INFO says; empty for an older node. */
+  readonly diskHealth: string;
   readonly areWritesRefused: boolean;
   readonly writePressure: number;
   readonly internalErrors: number;

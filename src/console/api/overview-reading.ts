@@ -165,6 +165,7 @@ export class NodeReading {
       diskFreeBytes: this.number("disk_free_bytes"),
       diskFreeMinBytes: this.number("disk_free_min_bytes"),
       disk: this.#disk(),
+      diskHealth: this.text("disk_health"),
       areWritesRefused: count("writes_refused") === 1,
       writePressure: count("write_pressure"),
       internalErrors: count("internal_errors"),

@@ -726,6 +726,7 @@ export class Dispatcher {
       this.#damages.add(error.message);
       this.#server.logger.error({ error }, "a command needs data that is damaged on the disk");
     }
+    this.#store.housekeeping.health.suspect(error.path);
     return damageRefusal(error);
   }
 

@@ -158,6 +158,11 @@ export const DKV_GAUGES: readonly FieldMetric[] = table(`
   log_segments                     dkv_log_segments
   disk_free_bytes                  dkv_disk_free_bytes
   disk_free_min_bytes              dkv_disk_free_min_bytes
+  disk_sync_wait_ms                dkv_disk_sync_wait_seconds   1e-3
+  disk_corrupt_tables              dkv_disk_corrupt_tables
+  disk_has_lost_keys               dkv_disk_has_lost_keys
+  scrub_percent                    dkv_scrub_progress_ratio     1e-2
+  scrub_last_time                  dkv_scrub_last_timestamp_seconds
   log_bytes                        dkv_log_bytes
   log_last_fsync_usec              dkv_log_last_fsync_seconds   1e-6
   log_last_fsync_ms_ago            dkv_log_last_fsync_age_seconds 1e-3

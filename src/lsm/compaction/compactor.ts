@@ -112,6 +112,7 @@ export class Compactor {
   readonly #room: DiskRoom;
   readonly #dead = new DeadBytes();
   readonly #damaged = new Set<number>();
+  readonly #pardoned = new Set<number>();
   #levels: VersionState["levels"] | undefined = undefined;
   #space: Space = "busy";
   #reclaiming: (ReclaimGoal & { readonly done: () => void }) | undefined = undefined;
@@ -152,7 +153,15 @@ export class Compactor {
   }
 
   get hasDamage(): boolean {
-    return this.#damaged.size > 0;
+    const { handles } = this.#options.tables.version;
+    return this.#damaged.size > 0 && [...this.#damaged].some((id) => handles.has(id));
+  }
+
+  /** Lets merges take a table again whose checksums are right after all. Only once, since its content may still be wrong. */
+  pardon(tableId: number): void {
+    if (this.#pardoned.has(tableId) || !this.#damaged.delete(tableId)) return;
+    this.#pardoned.add(tableId);
+    this.schedule();
   }
 
   /** Whether a merge is due that the disk has no room for. */
@@ -417,7 +426,7 @@ export class Compactor {
     return next.kind === "move" ? this.#move(next) : this.#compact(next);
   }
 
-  /** A damaged table takes part in nothing until the next start: what it has can still be read, but for a block. */
+  /** A damaged table takes part in nothing until pardon(): what it has can still be read, but for a block. */
   #putAside(failed: CompactionPick, error: Error): void {
     if (!(error instanceof CorruptionError) || this.#options.tables.failure !== undefined)
       throw error;

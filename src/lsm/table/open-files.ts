@@ -4,6 +4,7 @@
  */
 import type { File, FileSystem } from "../../base/disk/file-system.ts";
 import { Cached } from "../../base/disk/page-cache.ts";
+import { CorruptionError, isBadSector } from "../../base/errors.ts";
 
 export class OpenFiles {
   readonly #fileSystem: FileSystem;
@@ -55,7 +56,7 @@ export class OpenFiles {
   }
 }
 
-/** One file, to be read at any time until its table is closed for good. */
+/** One file, to be read at any time until its table is closed for good. A bad sector is a CorruptionError. */
 export class TableFile {
   readonly path: string;
   /** See FileSystem.openDirect(). */
@@ -90,7 +91,11 @@ export class TableFile {
   }
 
   read(into: Uint8Array, position: number): number {
-    return this.#opened().read(into, position);
+    try {
+      return this.#opened().read(into, position);
+    } catch (error) {
+      throw this.#errorOf(error, position);
+    }
   }
 
   readCached(into: Uint8Array, position: number): Cached {
@@ -103,6 +108,8 @@ export class TableFile {
     try {
       // An open that fails has to wake the next waiter, too.
       return await this.#opened().readAsync(into, position);
+    } catch (error) {
+      throw this.#errorOf(error, position);
     } finally {
       this.#readers--;
       if (this.#readers === 0) this.#files.noteIdle();
@@ -115,6 +122,11 @@ export class TableFile {
     this.#file.close();
     this.#file = undefined;
     this.#files.forget(this);
+  }
+
+  #errorOf(cause: unknown, offset: number): unknown {
+    if (!isBadSector(cause)) return cause;
+    return new CorruptionError("the disk cannot read a table", { path: this.path, offset, cause });
   }
 
   #opened(): File {

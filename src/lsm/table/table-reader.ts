@@ -62,6 +62,8 @@ export interface TableReaderOptions {
   readonly memory?: TableMemory;
   /** The filter is read by needFilter() only, and may be dropped on any level. */
   readonly dropsFilters?: boolean;
+  /** Called for a damaged block or filter. Lookups do without that filter; if this is undefined, its damage is thrown. */
+  readonly onDamage?: (tableId: number) => void;
 }
 
 export interface TableIteratorOptions {
@@ -130,6 +132,7 @@ export class TableReader implements BlockSource, HeldTable {
   readonly #pace: ReadPace;
   /** Blocks that are being read asynchronously. */
   readonly #loading = new Map<number, Promise<void>>();
+  readonly #onDamage: TableReaderOptions["onDamage"];
   #isRestoringFilter = false;
   #closed = false;
 
@@ -142,6 +145,7 @@ export class TableReader implements BlockSource, HeldTable {
     this.#footerBytes = parts.footerBytes;
     this.#cache = options.cache;
     this.#pace = options.pace;
+    this.#onDamage = options.onDamage;
     this.#memory = options.memory ?? unboundedMemory();
     const isLast = parts.properties.level === LEVEL_COUNT - 1;
     this.canDropFilter = isLast || options.dropsFilters === true;
@@ -341,7 +345,12 @@ export class TableReader implements BlockSource, HeldTable {
   }
 
   #loadFilter(): void {
-    this.#takeFilter(this.#readSection("filter"));
+    try {
+      this.#takeFilter(this.#readSection("filter"));
+    } catch (error) {
+      if (!(error instanceof CorruptionError) || this.#onDamage === undefined) throw error;
+      this.#onDamage(this.id);
+    }
   }
 
   #takeFilter(bytes: Uint8Array): void {
@@ -489,7 +498,13 @@ export class TableReader implements BlockSource, HeldTable {
   ): number {
     const place = { path: this.#file.path, offset };
     if (read !== stored.length) throw new CorruptionError("table is cut short", place);
-    const payload = openBlock(stored, block, place);
+    let payload: Uint8Array;
+    try {
+      payload = openBlock(stored, block, place);
+    } catch (error) {
+      this.#onDamage?.(this.id);
+      throw error;
+    }
     if (payload.length > this.#cache.payloadBytesMax) {
       throw new CorruptionError("block is larger than any record", place);
     }

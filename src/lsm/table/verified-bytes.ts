@@ -1,4 +1,4 @@
-/** The bytes of a table's file, for a copy. Each block and section that a read touches is verified, so no damage is copied. */
+/** The bytes of a table's file, for a copy or a scrub. Each block and section that a read touches is verified, so no damage is copied. */
 import { CHECKSUM_BYTES, checksumMatches } from "../../base/bytes/checksum.ts";
 import type { File } from "../../base/disk/file-system.ts";
 import { CorruptionError } from "../../base/errors.ts";
@@ -8,14 +8,14 @@ import { TableIndex } from "./table-index.ts";
 const SECTIONS = ["fingerprints", "filter", "index", "properties"] as const;
 
 export class VerifiedTableBytes {
-  readonly #file: File;
+  readonly #file: Pick<File, "path" | "read">;
   readonly #footer: Footer;
   /** Has the checksums of all keys and of the time at which the table was made. */
   readonly footerBytes: Uint8Array;
   #index: TableIndex | undefined = undefined;
 
   /** Throws CorruptionError unless the file is a table of `bytes`. */
-  constructor(file: File, bytes: number) {
+  constructor(file: Pick<File, "path" | "read">, bytes: number) {
     this.#file = file;
     this.footerBytes = this.#fill(new Uint8Array(FOOTER_BYTES), bytes - FOOTER_BYTES);
     this.#footer = decodeFooter(this.footerBytes, file.path, bytes);

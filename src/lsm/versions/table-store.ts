@@ -55,6 +55,8 @@ export class TableStore {
   readonly cache: BlockCache;
   readonly pace: ReadPace;
   readonly memory: TableMemory;
+  /** Ids of tables in which a reader has met damage, until corruption.ts reads them again. */
+  readonly suspects = new Set<number>();
   readonly #options: TableStoreOptions;
   readonly #files: OpenFiles;
   /** See ManifestContent. */
@@ -232,6 +234,7 @@ export class TableStore {
       cache: this.cache,
       pace: this.pace,
       memory: this.memory,
+      onDamage: (id) => this.suspects.add(id),
     });
     notePlainBytes(table, plainBytesOf(reader.properties));
     return new TableHandle(reader, () => this.#drop(reader));

@@ -4,6 +4,8 @@
  * table's records and not others.
  *
  * Columns are read when first needed and dropped when the keys have passed their table.
+ *
+ * Damage stops no count: blocks stand in for a column, and a column for a block. If neither can be read, older tables decide.
  */
 import { CorruptionError } from "../../base/errors.ts";
 import {
@@ -50,6 +52,8 @@ export class CountResolver {
   #spanEnd = -1;
   /** About how many bytes of columns and blocks have been read. */
   bytesRead = 0;
+  /** The tables of which a part could not be read. */
+  readonly damagedIds = new Set<number>();
   readonly #mayReadBlocks: boolean;
   readonly #query = emptyQuery();
   readonly #found = new RecordView();
@@ -84,7 +88,8 @@ export class CountResolver {
     const runs = this.#spanning;
     for (let at = from; at < runs.length; at++) {
       const run = runs[at]!;
-      if ((run.reader ?? this.#reader(run, run.table)).mayContain(slot, hash)) return at;
+      const reader = run.reader ?? this.#reader(run, run.table);
+      if (reader === undefined || reader.mayContain(slot, hash)) return at;
     }
     return -1;
   }
@@ -112,15 +117,17 @@ export class CountResolver {
         isPartlyHidden ||
         table.recordCount < SMALL_TABLE_RECORDS ||
         this.#prefersBlock(run, record);
-      const state = isRead
-        ? KeyState.UNSURE
-        : this.#column(run, table).find(this.#query, fingerprint);
+      const state = isRead ? KeyState.UNSURE : this.#stateOf(run, fingerprint, KeyState.UNSURE);
       if (state === KeyState.UNKNOWN) continue;
       if (state !== KeyState.UNSURE) return state === KeyState.LIVE;
       const isLive = this.#readsLive(run, table, fingerprint);
       if (isLive !== undefined) return isLive;
     }
     return false;
+  }
+
+  #stateOf(run: RunCursor, fingerprint: number, ifDamaged: KeyState): KeyState {
+    return this.#column(run, run.table)?.find(this.#query, fingerprint) ?? ifDamaged;
   }
 
   /** Whether blocks cost less than the table's column, at the rate at which keys have needed them so far. */
@@ -136,13 +143,13 @@ export class CountResolver {
     run.blocksRead++;
     this.bytesRead += BLOCK_COST_BYTES;
     try {
-      const status = this.#reader(run, table).find(this.#query, this.#found);
+      const status = this.#reader(run, table)?.find(this.#query, this.#found);
       if (status !== FindStatus.FOUND) return undefined;
       return isLiveType(this.#found.type) && !this.hides(this.#found);
     } catch (error) {
-      if (!(error instanceof CorruptionError)) throw error;
+      this.#noteDamage(error, table);
       // Writes go on where a block is damaged: the fingerprints are nearly always right.
-      const state = this.#column(run, table).find(this.#query, fingerprint);
+      const state = this.#stateOf(run, fingerprint, KeyState.UNKNOWN);
       return state === KeyState.UNKNOWN ? undefined : state !== KeyState.DEAD;
     }
   }
@@ -188,7 +195,7 @@ export class CountResolver {
     for (let at = this.#nextRun(record, 0); at >= 0; at = this.#nextRun(record, at + 1)) {
       const run = this.#spanning[at]!;
       const { table } = run;
-      if (!this.#reader(run, table).mayHold(this.#query)) continue;
+      if (!this.#reader(run, table)?.mayHold(this.#query)) continue;
       if (!this.#holds(run, table, () => true)) continue;
       replaced.add(table.id, (this.#found.valueEnd - this.#found.keyStart) * weight);
       return true;
@@ -206,12 +213,12 @@ export class CountResolver {
   /** Whether the table's record of the key that was asked for is such a one. */
   #holds(run: RunCursor, table: TableMeta, test: (record: RecordView) => boolean): boolean {
     try {
-      const status = this.#reader(run, table).find(this.#query, this.#found);
+      const status = this.#reader(run, table)?.find(this.#query, this.#found);
       return status === FindStatus.FOUND && test(this.#found);
     } catch (error) {
       // It is an estimate only.
-      if (error instanceof CorruptionError) return false;
-      throw error;
+      this.#noteDamage(error, table);
+      return false;
     }
   }
 
@@ -228,17 +235,33 @@ export class CountResolver {
     query.prefix = prefixOf(record.slot, record.hash);
   }
 
-  #column(run: RunCursor, table: TableMeta): FingerprintColumn {
-    if (run.column === undefined) {
+  #column(run: RunCursor, table: TableMeta): FingerprintColumn | undefined {
+    if (run.column !== undefined || run.withoutColumn === table) return run.column;
+    try {
       run.column = this.#pool.fingerprints(this.#directory, table);
       this.bytesRead += run.column.memoryBytes;
+    } catch (error) {
+      this.#noteDamage(error, table);
+      run.withoutColumn = table;
     }
     return run.column;
   }
 
-  #reader(run: RunCursor, table: TableMeta): TableReader {
-    run.reader ??= this.#pool.reader(this.#directory, table);
+  #reader(run: RunCursor, table: TableMeta): TableReader | undefined {
+    if (run.withoutReader === table) return undefined;
+    try {
+      run.reader ??= this.#pool.reader(this.#directory, table);
+    } catch (error) {
+      this.#noteDamage(error, table);
+      run.withoutReader = table;
+    }
     return run.reader;
+  }
+
+  /** Throws any other error. */
+  #noteDamage(error: unknown, table: TableMeta): void {
+    if (!(error instanceof CorruptionError)) throw error;
+    this.damagedIds.add(table.id);
   }
 }
 
@@ -246,6 +269,9 @@ export class CountResolver {
 class RunCursor {
   reader: TableReader | undefined = undefined;
   column: FingerprintColumn | undefined = undefined;
+  /** The last table that could not be opened, and the last whose column could not be read. */
+  withoutReader: TableMeta | undefined = undefined;
+  withoutColumn: TableMeta | undefined = undefined;
   blocksRead = 0;
   readonly #tables: readonly TableMeta[];
   #index = 0;

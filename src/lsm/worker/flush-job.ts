@@ -53,12 +53,13 @@ export function* runFlush(job: FlushJob, pool: TablePool): JobSteps {
   const deltas = new Float64Array(STORED_SLOT_COUNT);
   let finished = false;
   try {
-    const written = yield* write(job, pool, { sorted, writer, deltas, replaced });
+    const { written, damagedIds } = yield* write(job, pool, { sorted, writer, deltas, replaced });
     const tables = writer.finish();
     finished = true;
     return {
       ...EMPTY_RESULT,
       tables,
+      damagedIds,
       deltas,
       rangeDeletions: sorted.rangeDeletions,
       bytesWritten: tables.reduce((sum, table) => sum + table.bytes, 0),
@@ -78,12 +79,12 @@ interface FlushState {
   readonly replaced: ReplacedBytes;
 }
 
-/** Returns the number of records written. */
+/** Returns the number of records written, and the tables in which it has met damage. */
 function* write(
   job: FlushJob,
   pool: TablePool,
   state: FlushState,
-): Generator<number, number, void> {
+): Generator<number, { written: number; damagedIds: number[] }, void> {
   const { sorted, writer, deltas } = state;
   const hidden = hiddenBelow([...job.rangeDeletions, ...sorted.rangeDeletions]);
   const tables = new CountResolver({
@@ -119,7 +120,7 @@ function* write(
     sliceBytes += record.valueEnd - record.valueStart + record.keyEnd - record.keyStart;
   }
   job.progress?.fill(1);
-  return written;
+  return { written, damagedIds: [...tables.damagedIds] };
 }
 
 /** Finds out what the newest records of keys have replaced in tables. */

@@ -18,6 +18,7 @@ import {
 } from "./storage-job.ts";
 import { runSweep } from "./sweep-job.ts";
 import { TablePool } from "./table-pool.ts";
+import { runVerify } from "./verify-job.ts";
 import { runVictims } from "./victim-job.ts";
 
 export interface JobOutcome {
@@ -67,7 +68,7 @@ export class JobRunner {
       mergeShare,
     };
     if (job.kind === "resolve" && !job.withReplaced) this.#keyCounts.push(task);
-    else if (job.kind === "resolve" || job.kind === "sweep" || job.kind === "victims")
+    else if (["resolve", "sweep", "victims", "verify"].includes(job.kind))
       this.#counting.push(task);
     else (isLong ? this.#long : this.#short).push(task);
   }
@@ -149,6 +150,8 @@ function start(job: StorageJob, pool: TablePool): JobSteps {
       return runSweep(job, pool);
     case "victims":
       return runVictims(job, pool);
+    case "verify":
+      return runVerify(job, pool);
     case "forget":
       return runForget(job, pool);
   }

@@ -7,6 +7,7 @@
  *   compact   tables of one or two levels → tables of one level
  *   sweep     reports the keys of tables that have expired
  *   victims   reports keys to evict
+ *   verify    reads a part of a table, and fails if a checksum is wrong
  *   forget    closes tables that no later job names
  *
  * A job changes nothing but files with ids that it was given; what becomes of them the caller decides.
@@ -130,13 +131,29 @@ export interface Victims {
   readonly rankMax: number;
 }
 
+export interface VerifyJob {
+  readonly kind: "verify";
+  readonly directory: string;
+  readonly table: TableMeta;
+  /** The bytes [start, end) of its file. */
+  readonly start: number;
+  readonly end: number;
+}
+
 export interface ForgetJob {
   readonly kind: "forget";
   /** "all": other tables are about to have the same ids. */
   readonly tableIds: readonly number[] | "all";
 }
 
-export type StorageJob = FlushJob | ResolveJob | CompactionJob | SweepJob | VictimJob | ForgetJob;
+export type StorageJob =
+  | FlushJob
+  | ResolveJob
+  | CompactionJob
+  | SweepJob
+  | VictimJob
+  | VerifyJob
+  | ForgetJob;
 
 export interface SweepResult {
   readonly keys: FoundKeys;
@@ -155,6 +172,8 @@ export interface StorageResult {
   readonly deltas: Float64Array;
   /** Those found in the sources. */
   readonly rangeDeletions: readonly RangeDeletion[];
+  /** Tables in which a flush has met damage. */
+  readonly damagedIds?: readonly number[];
   readonly victims?: Victims;
   readonly swept?: SweepResult;
   readonly bytesRead: number;

@@ -51,6 +51,8 @@ export class TablePool {
       pace: PATIENT_PACE,
       memory: this.memory,
       dropsFilters: true,
+      // The scrub reports it.
+      onDamage: () => undefined,
     });
   }
 

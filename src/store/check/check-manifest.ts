@@ -3,9 +3,11 @@
 import { xxh64 } from "../../base/bytes/checksum.ts";
 import type { FileSystem } from "../../base/disk/file-system.ts";
 import { CorruptionError } from "../../base/errors.ts";
+import { LOST_MARK, markedIdOf } from "../../lsm/corruption.ts";
 import { isManifestFile, manifestName, readManifest } from "../../lsm/manifest/manifest.ts";
 import { countsOf, EMPTY_STATE, type VersionState } from "../../lsm/manifest/version-edit.ts";
 import { tableIdOf } from "../../lsm/table/table-writer.ts";
+import { SCRUB_FILE } from "../upkeep/scrub.ts";
 import { clientKeys } from "./count-keys.ts";
 import type { Findings } from "./findings.ts";
 
@@ -52,7 +54,7 @@ export function checkManifest(
     findings.addNote(message, path, records.bytes - records.tornBytes);
   }
   const named = new Set(state.levels.flat().map((table) => table.id));
-  const names = fileSystem.list(directory);
+  const names = fileSystem.list(directory).filter((name) => !isAboutHealth(name));
   const present = new Set(names.map(tableIdOf));
   const superfluousFiles: string[] = [];
   for (const name of names) {
@@ -79,6 +81,10 @@ export function checkManifest(
       keys: clientKeys(countsOf(state)),
     },
   };
+}
+
+function isAboutHealth(name: string): boolean {
+  return name === SCRUB_FILE || name === LOST_MARK || markedIdOf(name) !== undefined;
 }
 
 const NO_RECORDS = { bytes: 0, edits: 0, tornBytes: 0 };

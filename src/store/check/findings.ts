@@ -2,7 +2,7 @@
  * What a check of a data directory has found: damage, which was promised or belongs together and does not, and
  * notes, which need no action: the next start puts most of them right.
  */
-import { CorruptionError, DiskError } from "../../base/errors.ts";
+import { CorruptionError, isBadSector } from "../../base/errors.ts";
 
 export interface Finding {
   readonly message: string;
@@ -13,7 +13,6 @@ export interface Finding {
 
 /** Findings that are kept; a disk that is wholly broken must not fill memory. */
 const KEPT_MAX = 1000;
-const UNREADABLE = new Set(["EIO", "EBADMSG", "EUCLEAN"]);
 
 export class Findings {
   readonly damage: Finding[] = [];
@@ -69,8 +68,7 @@ function damageOf(error: unknown): Finding | undefined {
     // The message ends with the place, which findings carry apart.
     return { message: error.message.replace(/ \([^(]*\)$/, ""), path, offset };
   }
-  if (!(error instanceof DiskError)) return undefined;
-  const code = (error.cause as { code?: string } | undefined)?.code ?? "";
-  if (!UNREADABLE.has(code)) return undefined;
+  if (!isBadSector(error)) return undefined;
+  const { code } = error.cause as NodeJS.ErrnoException;
   return { message: `the disk cannot read this: ${code}`, path: error.path, offset: undefined };
 }

@@ -12,6 +12,9 @@
  * any more has been moved. An INSTALL without files empties the directory. On a full disk it has no bytes, and so needs no block.
  * It then counts only with the empty file checkpoint/DROP, so that a stray or truncated INSTALL removes nothing.
  *
+ * A directory that has the checkpoint's frame may take only the tables, and keep its own log from that frame on. Flushes take whole
+ * segments, so the frame's segment is staged again without its earlier frames. INSTALL names the later files, which stay in place.
+ *
  * Staged tables outlast an interruption, even a crash: the next checkpoint may have them, too. A file has the suffix ".part"
  * until it is whole and synced. The empty file FROM-<source> says in which writer's term the tables got their names.
  */
@@ -30,11 +33,15 @@ import { tableIdOf } from "../../lsm/table/table-writer.ts";
 import { openNamedTable } from "../../lsm/versions/table-store.ts";
 import { EpochRuns } from "../../wal/epoch-runs.ts";
 import {
+  frameChecksumAt,
   frameLengthAt,
   readFrame,
   readSegmentHeader,
   SEGMENT_HEADER_BYTES,
+  writeSegmentHeader,
 } from "../../wal/frame.ts";
+import { type Segment, segmentFileName } from "../../wal/segment.ts";
+import { readSegmentFile } from "../log/segment-file.ts";
 import {
   CHECKPOINT_LOG,
   CHECKPOINT_MANIFEST,
@@ -71,6 +78,8 @@ export class CheckpointStaging {
   readonly #open = new Map<string, File>();
   readonly #verified = new Set<string>();
   #tables: ReadonlyMap<string, TableMeta> = new Map();
+  /** Files of the directory that install() leaves. */
+  #keptFiles: readonly string[] = [];
   #isClosed = false;
 
   /** Begins with the tables that have come from the same `source`. REQUIRES: a source never gives one name to two tables. */
@@ -150,13 +159,57 @@ export class CheckpointStaging {
     this.#fileSystem.syncDirectory(this.#staging);
   }
 
+  /**
+   * Puts the directory's own log in the place of the checkpoint's. Returns false if it does not continue the staged tables, or if the
+   * disk has no room; the staging is of no use then. REQUIRES: as install(); `segments` are those of the closed log.
+   */
+  keepLog(segments: readonly Segment[]): boolean {
+    const fileSystem = this.#fileSystem;
+    const { arena, header, path } = readSegmentFile(
+      fileSystem,
+      this.#staging,
+      CHECKPOINT_LOG,
+      newViews,
+    );
+    const { index, firstSequence } = readFrame(arena, SEGMENT_HEADER_BYTES);
+    const at = segments.findIndex((each) => each.firstIndex <= index && index <= each.lastIndex);
+    if (header === undefined || at < 0 || firstSequence < this.#manifest().flushedSequence)
+      return false;
+    const { number, writtenEnd } = segments[at]!;
+    const name = segmentFileName(number);
+    const own = readSegmentFile(fileSystem, `${this.#directory}/${LOG}`, name, newViews);
+    let start = 0;
+    for (let { offset } = segments[at]!.markBefore(index); offset < writtenEnd; ) {
+      const length = frameLengthAt(own.arena, offset, own.size);
+      if (length === 0) return false;
+      if (frameChecksumAt(own.arena, offset) === frameChecksumAt(arena, SEGMENT_HEADER_BYTES))
+        start = offset;
+      offset += length;
+    }
+    if (start === 0) return false;
+    own.arena.bytes.copyWithin(SEGMENT_HEADER_BYTES, start, writtenEnd);
+    writeSegmentHeader(own.arena, { ...header, number });
+    fileSystem.remove(path);
+    try {
+      this.#writeNow(name, own.arena.bytes.subarray(0, SEGMENT_HEADER_BYTES + writtenEnd - start));
+    } catch (error) {
+      if (error instanceof DiskFullError) return false;
+      throw error;
+    }
+    fileSystem.syncDirectory(this.#staging);
+    this.#keptFiles = segments
+      .slice(at + 1)
+      .map((each) => `${LOG}/${segmentFileName(each.number)}`);
+    return true;
+  }
+
   /** The switch. REQUIRES: complete; nobody uses the directory's log and tables. */
   install(): void {
     const tables = new Set(this.tables().map(({ name }) => name));
     tables.add(CURRENT).add(CHECKPOINT_MANIFEST);
     const names = this.#fileSystem.list(this.#staging);
     const files = names.map((name) => `${tables.has(name) ? TABLES : LOG}/${name}`);
-    switchTo(this.#fileSystem, this.#directory, files);
+    switchTo(this.#fileSystem, this.#directory, [...files, ...this.#keptFiles]);
   }
 
   /** Ends the work, and leaves the finished tables for the next checkpoint. */
@@ -239,9 +292,12 @@ export class CheckpointStaging {
 
   #writeNow(name: string, bytes: Uint8Array): void {
     const file = this.#fileSystem.open(`${this.#staging}/${name}`, "create");
-    file.write(bytes, 0);
-    file.sync();
-    file.close();
+    try {
+      file.write(bytes, 0);
+      file.sync();
+    } finally {
+      file.close();
+    }
   }
 
   #damage(name: string, message: string): CorruptionError {

@@ -15,7 +15,7 @@
  */
 import { assert } from "../../base/assert.ts";
 import type { FileSystem } from "../../base/disk/file-system.ts";
-import { CorruptionError } from "../../base/errors.ts";
+import { CorruptionError, isBadSector } from "../../base/errors.ts";
 import type { HashSeed } from "../../base/record/order-hash.ts";
 import { encodeManifestRecord, manifestName } from "../../lsm/manifest/manifest.ts";
 import {
@@ -83,6 +83,23 @@ export function tableName({ id }: TableMeta): string {
 /** Whether `state` holds all records up to the flushed sequence, and no effect of a later one. */
 export function isCheckpoint({ rangeDeletions, flushedSequence }: VersionState): boolean {
   return rangeDeletions.every(({ sequence }) => sequence < flushedSequence);
+}
+
+/**
+ * Takes a step towards a checkpoint whose frame is at `index` or later, and is not in its tables. Returns true if a capture now
+ * gives one. REQUIRES: this node may write.
+ */
+export function advanceCheckpoint(
+  { lsm, log, segments, pipeline }: StoreParts,
+  index: number,
+): boolean {
+  if (pipeline.hold.isTaken) return false;
+  const flushed = Math.max(1, lsm.flushedSequence);
+  const first =
+    log.segments.findLast(({ start }) => start.nextSequence <= flushed)?.firstIndex ?? 0;
+  if (first < index) segments.flushAll();
+  else if (first > log.newestIndex) pipeline.tellTime();
+  return first >= index && first <= pipeline.committed;
 }
 
 /**
@@ -203,6 +220,9 @@ async function readTable(
       if (count === 0) throw new CorruptionError("table is cut short", { path, offset });
       done += count;
     }
+  } catch (cause) {
+    if (!isBadSector(cause)) throw cause;
+    throw new CorruptionError("the disk cannot read a table", { path, offset, cause });
   } finally {
     file.close();
   }

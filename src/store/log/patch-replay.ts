@@ -13,7 +13,7 @@
  * Hot: allocates nothing.
  */
 import { copyBytes, copyFewBytes, latin1Of } from "../../base/bytes/bytes.ts";
-import { CorruptionError } from "../../base/errors.ts";
+import { CorruptionError, isBadSector } from "../../base/errors.ts";
 import { groupOffsetAt } from "../../base/record/part-groups.ts";
 import {
   type ApplyEntry,
@@ -198,6 +198,8 @@ export class PatchReplay {
       return lsm.find(this.#targets.query, this.#base) === FindStatus.FOUND;
     } catch (error) {
       if (!(error instanceof CorruptionError)) throw error;
+      // The disk may read it at the next start, and a loss is for ever.
+      if (isBadSector(error.cause)) throw error.cause;
       this.#isDamaged = true;
       return false;
     } finally {

@@ -6,6 +6,7 @@
  *   - slows writers down while flushes, merges or eviction are behind (throttle.ts)
  *   - takes back disk space that is held for others (disk-space.ts), then refuses writes while the disk is nearly full
  *   - frees space while little is written (tidying.ts)
+ *   - watches the disk (disk-health.ts), and verifies all tables now and then (scrub.ts)
  *
  * A replica does only the part that needs no frame of its own. The writer removes expired keys for it, and writes a
  * frame with the time now and then while keys are going to expire.
@@ -17,12 +18,14 @@ import { WorkGroup } from "../../base/scheduler.ts";
 import type { StoreParts } from "../store-parts.ts";
 import type { Values } from "../types/strings/values.ts";
 import { SUSPENDED } from "../units/interrupt.ts";
+import { DiskHealth } from "./disk-health.ts";
 import { DiskSpace } from "./disk-space.ts";
 import { DATA_FULL, type EvictingStore, Eviction } from "./eviction.ts";
 import { ExpiryRounds } from "./expiry-rounds.ts";
 import { raiseTableFormat } from "./format-raise.ts";
 import { KeyRemover, type RemovingStore } from "./key-remover.ts";
 import { ManualCompaction } from "./manual-compaction.ts";
+import { Scrub } from "./scrub.ts";
 import { Throttle } from "./throttle.ts";
 import { Tidying } from "./tidying.ts";
 
@@ -60,6 +63,8 @@ export class Housekeeping {
   readonly #remover: KeyRemover;
   readonly #expiry: ExpiryRounds;
   readonly disk: DiskSpace;
+  readonly health: DiskHealth;
+  readonly scrub: Scrub;
   readonly eviction: Eviction;
   readonly #diskTimer: Timer;
   readonly #sweepTimer: Timer;
@@ -83,6 +88,8 @@ export class Housekeeping {
     this.#store = store;
     this.#values = values;
     this.disk = new DiskSpace(parts);
+    this.health = new DiskHealth(parts, () => (this.refusal ?? DATA_FULL) !== DATA_FULL);
+    this.scrub = new Scrub(parts);
     this.#tidying = new Tidying(parts);
     const remover = new KeyRemover(parts, store, () => this.mayExpire);
     this.#remover = remover;
@@ -95,9 +102,10 @@ export class Housekeeping {
       evictionPressure: () => this.eviction.pressure,
     });
     const { clock } = parts.options;
-    this.#sweepTimer = clock.every(SWEEP_INTERVAL_MS, () =>
-      this.#report(this.#expiry.sweepMemory()),
-    );
+    this.#sweepTimer = clock.every(SWEEP_INTERVAL_MS, () => {
+      this.health.look();
+      this.#report(this.#expiry.sweepMemory());
+    });
     this.#diskTimer = clock.every(DISK_CHECK_MS, () => this.checkDisk());
     this.checkDisk();
   }
@@ -118,6 +126,7 @@ export class Housekeeping {
     const space = this.disk.isCopying && this.refusal === undefined ? "busy" : wanted;
     const diskBytes = this.disk.unusedBytes - this.#parts.options.minFreeDiskBytes();
     lsm.maintain(space, Math.min(diskBytes, this.eviction.calmBytes));
+    this.scrub.tick();
     this.throttle.look();
     segments.retry();
     this.compaction.tick(this.mayWrite);
@@ -249,7 +258,7 @@ export class Housekeeping {
     work.catch((error: Error) => {
       if (error === SUSPENDED) return;
       // Damaged data stays as it is, so that it can be restored.
-      if (error instanceof CorruptionError) this.#parts.options.onDamage?.(error);
+      if (error instanceof CorruptionError) this.#parts.lsm.noteDamage(error);
       else this.#parts.options.onFatal(error);
     });
   }

@@ -118,7 +118,7 @@ export class KeyRemover {
   contain(error: unknown, space: number, key: Buffer): void {
     if (error === SUSPENDED) throw error;
     if (error instanceof CorruptionError) {
-      this.#parts.options.onDamage?.(error);
+      this.#parts.lsm.noteDamage(error);
       return;
     }
     const text = latin1Of(key, 0, key.length);

@@ -47,6 +47,8 @@ function keysOf({ info, isReachable }: NodePicture): number | undefined {
 function healthText(node: NodePicture, style: Style): string {
   if (node.health === "fail") return style.bad("fail");
   if (!node.isReachable) return style.bad("no answer");
+  const disk = node.info.get("disk_health");
+  if (disk === "stalled" || disk === "corrupt") return style.bad(disk);
   return node.health === "online" ? style.good("online") : style.warn(node.health);
 }
 
@@ -230,6 +232,7 @@ export function pictureJson(picture: ClusterPicture) {
       nodes: nodes.map((node) => ({
         ...{ id: node.id, host: node.host, port: node.port, role: node.role, kind: node.kind },
         ...{ health: node.health, isReachable: node.isReachable },
+        diskHealth: node.info.get("disk_health"),
         lagFrames: node.lagFrames ?? null,
         keys: keysOf(node) ?? null,
         opsPerSecond: numberOf(node, "instantaneous_ops_per_sec") ?? null,

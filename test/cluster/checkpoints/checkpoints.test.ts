@@ -127,6 +127,7 @@ class Pair extends CoordinatedWorld {
     return new Checkpoints({
       ...{ clock, logger, fileSystem, directory: DIRECTORY },
       log: {
+        store: { housekeeping: { health: { isCorrupt: false, suspect: () => undefined } } },
         storedBytes: this.change.storedBytes ?? 0,
         checkpoint: (onLost) => {
           this.giveWay = onLost;

@@ -26,10 +26,12 @@ import { requestOf } from "../../support/request-support.ts";
 const REFUSAL = "MISCONF the disk is full";
 
 class Fixture {
+  readonly suspects = new Set<string>();
   readonly housekeeping: Pick<
     Housekeeping,
     "refusal" | "changeRefusal" | "deletionRefusal" | "throttled"
-  > = {
+  > & { health: Pick<Housekeeping["health"], "suspect"> } = {
+    health: { suspect: (path) => this.suspects.add(path) },
     refusal: undefined,
     changeRefusal: undefined,
     deletionRefusal: undefined,
@@ -213,6 +215,7 @@ test("a command that needs damaged data gets an error that names it, and the log
     expect(fixture.run("GET", "k").reply).toContain(
       "block checksum mismatch (7.table at offset 9)",
     );
+  expect([...fixture.suspects]).toEqual(["7.table"]);
   expect(fixture.logged.length).toBe(1);
 });
 

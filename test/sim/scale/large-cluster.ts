@@ -53,6 +53,10 @@ export class LargeCluster {
   readonly #world: Simulation;
   readonly #initialSets: number;
   #failure: Error | undefined = undefined;
+  /** For the stores of machines that start from now on. */
+  storeOptions: Partial<ClusterNodeOptions["store"]> = {};
+  /** Called with each node that has started. */
+  onStarted: ((node: ClusterNode, life: Life) => void) | undefined = undefined;
 
   /** No machine is there yet. */
   constructor(initialSets: number, seed: number) {
@@ -178,7 +182,7 @@ export class LargeCluster {
       retainBytesMax: () => Number.MAX_SAFE_INTEGER,
       bootId: bootIdOf(number, life.process.powerLossCount),
       place: { zone: machine.zone, machine: name },
-      store: storeOptions(life),
+      store: { ...storeOptions(life), ...this.storeOptions },
       address: { host: name, port: 1, peerPort: 1, hostname: "", version: DKV_VERSION },
       random: (count) => random.bytes(count),
       checkpoints: { bytesPerSecond: () => 0, chunkBytes: 8 * KIB },
@@ -202,6 +206,7 @@ export class LargeCluster {
     if (!life.isAlive) return;
     machine.node = node;
     machine.coordinator = coordinator;
+    this.onStarted?.(node, life);
   }
 }
 

@@ -224,6 +224,30 @@ for (let seed = FIRST_SEED; seed < FIRST_SEED + SEEDS; seed++) {
   });
 }
 
+for (let seed = FIRST_SEED; seed < FIRST_SEED + SEEDS; seed++) {
+  test(`A replica that renews its tables keeps its log, also in a power failure (DKV_PATCH_SEED=${seed})`, async () => {
+    const world = await CollectionWorld.open(seed, 3 + (seed % 2), seed % 2 === 0);
+    const node = world.nodes[2]!;
+    const write = async () => {
+      for (let left = world.any([0, 3, 30]); left > 0; left--) {
+        await world.run([world.randomCommand(), world.randomCommand()]);
+        for (const replica of world.replicas) await world.ship(replica);
+        if (left > 2) world.commit(false);
+      }
+    };
+    for (let round = 0; round < 4; round++) {
+      await write();
+      expect(await world.renew(node, write)).toBe(true);
+    }
+    await world.catchUp();
+    await world.elect(node);
+    await world.check(node);
+    await world.close();
+    expect(checkOf(node.fileSystem).damage).toEqual([]);
+    await world.failPower(POWER_FAILURES);
+  });
+}
+
 const fields = (from: number, count: number): ElementChange[] =>
   Array.from({ length: count }, (_, at) => ({ name: from + at, value: "1".padEnd(40, "v") }));
 

@@ -72,3 +72,12 @@ test("the headline calls a cluster degraded while a set lacks a member, and its 
   expect(headline(pictureOf(false), PLAIN)).toStartWith("cluster ok:");
   expect(pictureJson(picture).state).toBe("ok");
 });
+
+test.each(["stalled", "corrupt"])("a %s disk is shown as the node's health", (state) => {
+  const picture = pictureOf(false, new Map([["disk_health", state]]));
+  expect(statusTable(picture, PLAIN)).toContain(state);
+  expect(pictureJson(picture).sets[0]!.nodes[0]).toMatchObject({
+    health: "online",
+    diskHealth: state,
+  });
+});

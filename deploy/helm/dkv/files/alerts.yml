@@ -102,6 +102,20 @@ groups:
         annotations:
           summary: "A sync takes {{ $value | humanizeDuration }} on {{ $labels.instance }}."
           description: Every write waits for a sync. Look at the disk.
+      - alert: DkvDiskStalled
+        expr: dkv_disk_sync_wait_seconds{job="dkv"} > 20
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "A sync does not return on {{ $labels.instance }}."
+          description: Look at its disk or volume, or replace the node.
+      - alert: DkvDiskCorrupt
+        expr: dkv_disk_corrupt_tables{job="dkv"} + dkv_disk_has_lost_keys{job="dkv"} > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "The data of {{ $labels.instance }} is corrupt."
+          description: A replica takes a copy from a sound primary. If there is none, restore a backup. Check the disk.
       - alert: DkvStalling
         expr: sum by (job, instance) (rate(dkv_event_loop_stalled_seconds_total{job="dkv"}[5m])) > 0.01
         for: 10m

@@ -1,12 +1,18 @@
-/** The fields of INFO that say what holds the disk. No byte counts in two of them. */
+/** The fields of INFO that say how the disk is, and what holds it. No byte counts in two of them. */
 import type { ServerContext } from "../../../execution/handler.ts";
 import { DISK_HOLDERS } from "../../../store/upkeep/disk-space.ts";
 import type { InfoField } from "./text.ts";
 
 export function diskUseFields({ store, config, cluster, spill }: ServerContext): InfoField[] {
-  const { disk, freeBytes } = store.housekeeping;
+  const { disk, freeBytes, health, scrub } = store.housekeeping;
   const { tables, log } = store.statistics;
   return [
+    ["disk_health", health.state],
+    ["disk_sync_wait_ms", Math.floor(health.syncWaitMs)],
+    ["disk_corrupt_tables", health.corruptTableCount],
+    ["disk_has_lost_keys", health.hasLostKeys ? 1 : 0],
+    ["scrub_percent", Math.floor(100 * scrub.progress)],
+    ["scrub_last_time", scrub.lastRoundTime],
     ["disk_free_bytes", Math.floor(freeBytes)],
     ["disk_free_min_bytes", config.get("min-free-disk")],
     ["disk_tables_bytes", tables.levels.reduce((sum, { bytes }) => sum + bytes, 0)],

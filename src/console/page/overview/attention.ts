@@ -213,6 +213,18 @@ const freeText = ({ diskFreeBytes }: NodeFigures) =>
 const FIGURE_RULES: readonly Rule<NodeFigures>[] = [
   {
     tone: "bad",
+    says: ["has a stalled disk", "have stalled disks"],
+    advice: "A sync does not return. Look at the disk or volume.",
+    finds: (it) => it.diskHealth === "stalled",
+  },
+  {
+    tone: "bad",
+    says: ["has corrupt data", "have corrupt data"],
+    advice: "A replica takes a copy from a sound writer. If there is none, restore a backup.",
+    finds: (it) => it.diskHealth === "corrupt",
+  },
+  {
+    tone: "bad",
     says: ["refuses writes for lack of disk space", "refuse writes for lack of disk space"],
     advice: "Free some space, or delete keys. Reads continue.",
     finds: (it) => it.areWritesRefused && !isAtLimit(it) && freeText(it),

@@ -1,0 +1,119 @@
+/**
+ * Renewal: a replica with corrupt data takes the tables of a sound writer, and replays its own log over them.
+ *
+ *     replica   keeps its log from here ── want ─►                ┌─► stages and verifies ─► replaces its tables
+ *     writer                                      flushes, offers ┘
+ *
+ * The replica stays a member, and loses no frame after the checkpoint's, which is committed. So it keeps every promise, and counts
+ * for commits and elections throughout. Its old tables go only when all new ones are verified and synced.
+ *
+ * A corrupt writer answers no want, so no node drops anything while none is sound. The sender serves one node at a time.
+ */
+import type { Clock } from "../../base/clock.ts";
+import type { Logger } from "../../base/logger.ts";
+import type { SetMember } from "../member/set-member.ts";
+import type { StoreLog } from "../member/store-log.ts";
+import type { CheckpointOffer } from "./checkpoint-codec.ts";
+
+/** The pause after a want. It doubles with each transfer, so that a disk which keeps failing does not keep the writer copying. */
+const PAUSE_MS_MIN = 10_000;
+const PAUSE_MS_MAX = 3_600_000;
+const WANTS =
+  "this node's data is corrupt: it asks the writer for a copy. If no member is sound, restore a backup";
+
+export interface RenewalOptions {
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly log: Pick<StoreLog, "advanceCheckpoint" | "keepFor" | "standing" | "store">;
+  member(): SetMember | undefined;
+  sendWant(to: string): void;
+  offer(node: string): void;
+}
+
+export class Renewal {
+  readonly #options: RenewalOptions;
+  /** At the writer: the node that waits for an offer, and the lowest index that the checkpoint's frame may have. */
+  #wanted: { readonly node: string; readonly index: number } | undefined = undefined;
+  /** At a replica: true from its first want on. */
+  #isKeepingLog = false;
+  #pauseMs = PAUSE_MS_MIN;
+  /** When the last want was sent, or a transfer was last seen. */
+  #activeMs = Number.NEGATIVE_INFINITY;
+
+  constructor(options: RenewalOptions) {
+    this.#options = options;
+  }
+
+  get #health() {
+    return this.#options.log.store.housekeeping.health;
+  }
+
+  /** True if a copy from here would hide lost keys behind valid checksums, while another member may still have them. */
+  get withholdsCopies(): boolean {
+    return this.#health.hasLostKeys && this.#options.member()?.status().successor !== undefined;
+  }
+
+  /** Has a table verified that a copy has failed with. */
+  suspect(path: string): void {
+    this.#health.suspect(path);
+  }
+
+  onWant(node: string): void {
+    const member = this.#options.member();
+    if (member?.status().peers.some(({ nodeId }) => nodeId === node))
+      this.#wanted ??= { node, index: member.lastIndex + 1 };
+  }
+
+  /** Returns true if the tables of this checkpoint should replace this node's. */
+  takes({ epoch, last }: CheckpointOffer): boolean {
+    const { member, log } = this.#options;
+    return this.#isKeepingLog && epoch === member()?.epoch && last >= log.standing.firstRetained;
+  }
+
+  /** Called when a transfer to this node begins. */
+  onBegun(): void {
+    if (this.#isKeepingLog) this.#pauseMs = Math.min(PAUSE_MS_MAX, 2 * this.#pauseMs);
+  }
+
+  /** Called when the store is about to be left. It keeps its log until it is closed. */
+  leaveStore(): void {
+    this.#wanted = undefined;
+    this.#isKeepingLog = false;
+  }
+
+  /** Called several times a second. */
+  tick(isReceiving: boolean): void {
+    const member = this.#options.member();
+    if (member?.isServing) this.#answer();
+    else if (!this.#health.isCorrupt) this.releaseLog();
+    else if (isReceiving) this.#activeMs = this.#options.clock.monotonicMs();
+    else if (member?.hearsWriter) this.#ask(member);
+  }
+
+  /** Called when this node needs no renewal, or begins to serve. */
+  releaseLog(): void {
+    if (this.#isKeepingLog) this.#options.log.keepFor(undefined);
+    this.#isKeepingLog = false;
+  }
+
+  #answer(): void {
+    if (this.#health.isCorrupt) this.#wanted = undefined;
+    if (this.#wanted === undefined || !this.#options.log.advanceCheckpoint(this.#wanted.index))
+      return;
+    this.#options.offer(this.#wanted.node);
+    this.#wanted = undefined;
+  }
+
+  #ask(member: SetMember): void {
+    const { clock, log, logger, sendWant } = this.#options;
+    const { writer, commit } = member.status();
+    const idleMs = clock.monotonicMs() - this.#activeMs;
+    if (writer === undefined || idleMs < this.#pauseMs) return;
+    if (idleMs > 2 * PAUSE_MS_MAX) this.#pauseMs = PAUSE_MS_MIN;
+    if (!this.#isKeepingLog) logger.warn({ writer }, WANTS);
+    this.#isKeepingLog = true;
+    this.#activeMs = clock.monotonicMs();
+    log.keepFor(commit);
+    sendWant(writer);
+  }
+}

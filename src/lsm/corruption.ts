@@ -1,0 +1,183 @@
+/**
+ * Knows whether the tables are corrupt. A reader that meets damage only makes its table a suspect; the Worker then reads all of it.
+ *
+ *     suspect ──► verified ─┬─► sound: merges take the table again
+ *                           └─► corrupt, until the table is gone
+ *
+ * Empty files beside the tables keep this across restarts. They need no block, and a copy that replaces the tables removes them.
+ *
+ *     000123.table.corrupt    that table. A start verifies it again
+ *     LOST                    a change could not be applied, so a key is stored as lost under a valid checksum
+ *
+ * The flush that stores such a key syncs this directory, and so the name LOST.
+ */
+import { basename } from "node:path";
+import { CorruptionError, DiskError, DiskFullError } from "../base/errors.ts";
+import type { LsmOptions } from "./lsm-options.ts";
+import type { TableMeta } from "./manifest/version-edit.ts";
+import { tableIdOf, tablePath } from "./table/table-writer.ts";
+import type { TableStore } from "./versions/table-store.ts";
+
+export const LOST_MARK = "LOST";
+const CORRUPT_SUFFIX = ".corrupt";
+
+/** Returns the id of the table that a file of this name marks as corrupt. */
+export function markedIdOf(name: string): number | undefined {
+  return name.endsWith(CORRUPT_SUFFIX) ? tableIdOf(basename(name, CORRUPT_SUFFIX)) : undefined;
+}
+
+export class Corruption {
+  readonly #options: LsmOptions;
+  readonly #tables: TableStore;
+  readonly #onSound: (tableId: number) => void;
+  /** Corrupt tables by id; false for a mark that has not been verified since the start. */
+  readonly #corrupt = new Map<number, boolean>();
+  /** Paths of marks that the disk had no room for. */
+  readonly #unwritten = new Set<string>();
+  readonly #lostPath: string;
+  #isClosed = false;
+  hasLostKeys: boolean;
+  /** Undefined unless a table is being read. Never rejects. */
+  running: Promise<void> | undefined = undefined;
+
+  constructor(options: LsmOptions, tables: TableStore, onSound: (tableId: number) => void) {
+    const { fileSystem, directory } = options;
+    this.#options = options;
+    this.#tables = tables;
+    this.#onSound = onSound;
+    this.#lostPath = `${directory}/${LOST_MARK}`;
+    const names = fileSystem.list(directory);
+    this.hasLostKeys = names.includes(LOST_MARK);
+    for (const id of names.map(markedIdOf)) {
+      if (id === undefined) continue;
+      this.#corrupt.set(id, false);
+      tables.suspects.add(id);
+    }
+  }
+
+  get tableCount(): number {
+    return this.#corrupt.size;
+  }
+
+  /** True if no table is being read, and no suspect waits for that. */
+  get isIdle(): boolean {
+    return this.running === undefined && this.#tables.suspects.size === 0 && !this.#isClosed;
+  }
+
+  /** Has the table at `path` verified soon. Ignores other files. */
+  suspect(path: string): void {
+    const id = tableIdOf(basename(path));
+    if (id !== undefined) this.#tables.suspects.add(id);
+  }
+
+  /** Called before a key is stored as lost. */
+  noteLoss(error: CorruptionError): void {
+    this.#options.onDamage?.(error);
+    this.hasLostKeys = true;
+    this.#mark(this.#lostPath);
+  }
+
+  /** Called once a second. */
+  maintain(): void {
+    if (this.#isClosed) return;
+    try {
+      for (const path of [...this.#unwritten]) this.#mark(path);
+      for (const id of this.#corrupt.keys())
+        if (!this.#tables.version.handles.has(id)) this.#clear(id);
+    } catch (error) {
+      this.#options.onError(error as Error);
+    }
+    // An operator removes the mark after the keys have been deleted or restored.
+    this.hasLostKeys &&=
+      this.#unwritten.has(this.#lostPath) || this.#options.fileSystem.exists(this.#lostPath);
+    for (const [id, isVerified] of this.#corrupt) if (isVerified) this.#tables.suspects.delete(id);
+    if (this.running === undefined && this.#tables.suspects.size > 0)
+      this.#start(() => this.#judgeSuspects());
+  }
+
+  /** Begins to verify the bytes [start, end) of a current table. REQUIRES: isIdle. */
+  scrub(table: TableMeta, start: number, end: number): void {
+    this.#start(async () => {
+      const damage = await this.#verify(table, start, end);
+      if (damage !== undefined) this.suspect(damage.path);
+    });
+  }
+
+  /** Returns a promise if a table is still being read. */
+  close(): Promise<void> | undefined {
+    this.#isClosed = true;
+    return this.running;
+  }
+
+  #start(work: () => Promise<void>): void {
+    this.running = work()
+      .catch((error: Error) => {
+        // A failure such as a lack of descriptors says nothing about the table. A suspect stays one.
+        if (!(error instanceof DiskError)) this.#options.onError(error);
+      })
+      .finally(() => {
+        this.running = undefined;
+      });
+  }
+
+  async #judgeSuspects(): Promise<void> {
+    const { suspects } = this.#tables;
+    for (const id of [...suspects]) {
+      if (this.#isClosed) return;
+      const table = this.#tables.state.levels.flat().find((each) => each.id === id);
+      if (table !== undefined) await this.#judge(table);
+      suspects.delete(id);
+    }
+  }
+
+  async #judge(table: TableMeta): Promise<void> {
+    const damage = await this.#verify(table, 0, table.bytes);
+    if (damage === undefined) {
+      this.#clear(table.id);
+      this.#onSound(table.id);
+      return;
+    }
+    this.#options.onDamage?.(damage);
+    this.#corrupt.set(table.id, true);
+    this.#mark(this.#markOf(table.id));
+  }
+
+  async #verify(
+    table: TableMeta,
+    start: number,
+    end: number,
+  ): Promise<CorruptionError | undefined> {
+    const { executor, directory } = this.#options;
+    const release = this.#tables.retain([table]);
+    try {
+      await executor.run({ kind: "verify", directory, table, start, end });
+      return undefined;
+    } catch (error) {
+      if (error instanceof CorruptionError) return error;
+      throw error;
+    } finally {
+      release();
+    }
+  }
+
+  #markOf(id: number): string {
+    return `${tablePath(this.#options.directory, id)}${CORRUPT_SUFFIX}`;
+  }
+
+  #mark(path: string): void {
+    try {
+      this.#options.fileSystem.open(path, "create").close();
+      this.#unwritten.delete(path);
+    } catch (error) {
+      if (!(error instanceof DiskFullError)) throw error;
+      this.#unwritten.add(path);
+    }
+  }
+
+  #clear(id: number): void {
+    const { fileSystem } = this.#options;
+    const path = this.#markOf(id);
+    this.#unwritten.delete(path);
+    if (this.#corrupt.delete(id) && fileSystem.exists(path)) fileSystem.remove(path);
+  }
+}

@@ -1,0 +1,113 @@
+/**
+ * The scrub: verifies all tables once in a period, at an even rate, so that damage is found while sound copies exist.
+ *
+ * A round takes the tables that existed at its start, by ascending id. The file tables/SCRUB has its place, so that a restart
+ * continues there. It is never synced: without it a new round begins.
+ *
+ *     <id of the current table> <offset in it> <highest id of the round> <end of the last round, in Unix seconds>\n
+ */
+import { readSmallFile } from "../../base/disk/file-system.ts";
+import { DiskError } from "../../base/errors.ts";
+import type { TableMeta } from "../../lsm/manifest/version-edit.ts";
+import type { StoreParts } from "../store-parts.ts";
+
+export const SCRUB_FILE = "SCRUB";
+const PLACE = /^(\d{1,15}) (\d{1,15}) (\d{1,15}) (\d{1,15})\n$/;
+const PLACE_BYTES_MAX = 64;
+/** Each step reads a table's index, so it waits until this much is due … */
+const STEP_BYTES_MIN = 4 * 1024 * 1024;
+/** … or this long. */
+const STEP_SECONDS_MAX = 600;
+const DUE_BYTES_MAX = 256 * 1024 * 1024;
+const SAVE_SECONDS = 60;
+
+export class Scrub {
+  readonly #parts: Pick<StoreParts, "lsm" | "options">;
+  readonly #path: string;
+  #tableId = 0;
+  #offset = 0;
+  /** 0 between two rounds. */
+  #lastId = 0;
+  #dueBytes = 0;
+  #seconds = 0;
+  #steppedAt = 0;
+  #savedAt = 0;
+  /** The share of all tables that this round need not read any more, as of its last step. */
+  progress = 0;
+  /** Unix seconds; 0 if no round has ended. */
+  lastRoundTime = 0;
+
+  constructor(parts: Pick<StoreParts, "lsm" | "options">) {
+    const { fileSystem, directory } = parts.options;
+    this.#parts = parts;
+    this.#path = `${directory}/tables/${SCRUB_FILE}`;
+    if (!fileSystem.exists(this.#path)) return;
+    ifDiskAllows(() => {
+      const place = PLACE.exec(`${readSmallFile(fileSystem, this.#path, PLACE_BYTES_MAX)}`) ?? [];
+      [, this.#tableId = 0, this.#offset = 0, this.#lastId = 0, this.lastRoundTime = 0] =
+        place.map(Number);
+    });
+  }
+
+  /** Called once a second. */
+  tick(): void {
+    const { lsm, options } = this.#parts;
+    const periodSeconds = options.scrubSeconds?.() ?? 0;
+    if (periodSeconds === 0 || lsm.bytes === 0) return;
+    this.#dueBytes = Math.min(DUE_BYTES_MAX, lsm.bytes, this.#dueBytes + lsm.bytes / periodSeconds);
+    const isLate = ++this.#seconds - this.#steppedAt >= STEP_SECONDS_MAX;
+    if (isLate || this.#dueBytes >= Math.min(STEP_BYTES_MIN, lsm.bytes)) this.#step();
+  }
+
+  #step(): void {
+    const { lsm, options } = this.#parts;
+    const { tables, corruption } = lsm;
+    if (!corruption.isIdle) return;
+    this.#steppedAt = this.#seconds;
+    this.#lastId ||= tables.reduce((last, { id }) => Math.max(last, id), 0);
+    const left = tables.filter(({ id }) => id >= this.#tableId && id <= this.#lastId);
+    if (left.length === 0) {
+      this.#tableId = this.#offset = this.#lastId = this.progress = 0;
+      this.lastRoundTime = Math.floor(options.clock.wallMs() / 1000);
+      this.#save();
+      return;
+    }
+    const table = left.reduce((first, each) => (each.id < first.id ? each : first));
+    const end = this.#read(table);
+    this.progress = 1 - left.reduce((sum, { bytes }) => sum + bytes, -end) / lsm.bytes;
+    if (this.#seconds - this.#savedAt >= SAVE_SECONDS) this.#save();
+    if (end === table.bytes) void corruption.running?.then(() => this.#step());
+  }
+
+  /** Begins to read the bytes that are due. Returns their end. */
+  #read(table: TableMeta): number {
+    const start = table.id === this.#tableId && this.#offset < table.bytes ? this.#offset : 0;
+    const end = Math.min(table.bytes, start + Math.max(1, Math.ceil(this.#dueBytes)));
+    this.#parts.lsm.corruption.scrub(table, start, end);
+    this.#dueBytes -= end - start;
+    this.#tableId = end === table.bytes ? table.id + 1 : table.id;
+    this.#offset = end % table.bytes;
+    return end;
+  }
+
+  #save(): void {
+    this.#savedAt = this.#seconds;
+    const place = [this.#tableId, this.#offset, this.#lastId, this.lastRoundTime];
+    ifDiskAllows(() => {
+      const file = this.#parts.options.fileSystem.open(this.#path, "create");
+      try {
+        file.write(Buffer.from(`${place.join(" ")}\n`), 0);
+      } finally {
+        file.close();
+      }
+    });
+  }
+}
+
+function ifDiskAllows(action: () => void): void {
+  try {
+    action();
+  } catch (error) {
+    if (!(error instanceof DiskError)) throw error;
+  }
+}

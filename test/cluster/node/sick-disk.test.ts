@@ -1,0 +1,203 @@
+/** A replica set with disks that hang or return wrong bits, in simulated time. */
+import { describe, expect, test } from "bun:test";
+import { look } from "../../sim/cluster/store-contents.ts";
+import type { Machine } from "../../sim/scale/large-cluster.ts";
+import { partsOf } from "../../support/store-parts.ts";
+import { healthOf, SickSet } from "./sick-set.ts";
+
+/** Makes the next sync of the machine's disk take so long. */
+function delaySync({ process: { disk } }: Machine, ms: number): void {
+  const { syncMicros } = disk;
+  disk.syncMicros = () => {
+    disk.syncMicros = syncMicros;
+    return 1000 * ms;
+  };
+}
+
+const epochOf = (set: SickSet) => Math.max(...set.nodes.map(({ member }) => member!.epoch));
+
+describe("a writer whose sync hangs", () => {
+  test("hands over within 5 s, refuses the role for a while, and is a member again afterwards", () => {
+    const set = new SickSet();
+    const sick = set.writer;
+    delaySync(sick, 24_000);
+    set.write(1);
+    set.runUntil("a handover", () => (set.writer ?? sick) !== sick, 5000);
+    set.write(3);
+    set.runUntil("a stall", () => healthOf(sick).state === "stalled");
+    set.expectWhole();
+    expect(healthOf(sick).state).toBe("sound");
+    expect(sick.node!.candidacy.request(sick.node!.document!)).toContain("has stalled");
+  });
+
+  test("hands over with appendfsync everysec once it counts as stalled", () => {
+    const set = new SickSet({ syncPolicy: "everysec" });
+    const sick = set.writer;
+    delaySync(sick, 60_000);
+    set.write(1);
+    expect(set.runUntil("a handover", () => (set.writer ?? sick) !== sick)).toBeWithin(
+      20_000,
+      27_000,
+    );
+  });
+
+  test.each([
+    ["all disks are slow, and its own is the slowest", "always", [9000, 6000, 6000]],
+    ["only one other disk does better", "always", [4900, 4900, 1]],
+    [
+      "all disks hang, and members acknowledge without a sync",
+      "everysec",
+      [27_000, 27_000, 27_000],
+    ],
+  ] as const)("keeps its role if %s", (_, syncPolicy, delaysMs) => {
+    const set = new SickSet({ syncPolicy });
+    set.runFor(1000);
+    const [epoch, { member }] = [epochOf(set), set.writer.node!];
+    for (const [at, machine] of [set.writer, ...set.replicas].entries())
+      delaySync(machine, delaysMs[at]!);
+    set.write(1, false);
+    const endMs = set.nowMs + delaysMs[0] + 1500;
+    set.runUntil("the end", () => set.nowMs > endMs || member!.admission !== "accept");
+    expect([epochOf(set), member!.admission]).toEqual([epoch, "accept"]);
+  });
+
+  test("does not count a long step of its own against the disk", () => {
+    const set = new SickSet();
+    const busy = set.writer;
+    delaySync(busy, 6000);
+    set.write(1);
+    set.runFor(300);
+    busy.process.pause();
+    set.runFor(5000);
+    busy.process.resume();
+    set.runFor(200);
+    expect(healthOf(busy).syncWaitMs).toBeWithin(1, 600);
+  });
+});
+
+/** Makes a replica lose a hash, by a bit that is wrong for a moment. */
+function loseHash(set: SickSet, replica: Machine): void {
+  const { store } = set.writer.node!;
+  const put = (field: string, value: string) => {
+    const change = () => {
+      store.select(Buffer.from("hash"), 0, 4);
+      const hash = store.collections.hash();
+      hash.select(Buffer.from(field), 0, field.length);
+      hash.put(Buffer.from(value), 0, value.length);
+      hash.save();
+    };
+    set.resultOf("HSET", look(store, 0, change));
+  };
+  for (let i = 0; i < 10; i++) put(`field-${i}`, "v".repeat(60));
+  set.write(60);
+  set.restart(replica);
+  set.runUntil("a writer", () => replica.node!.member?.hearsWriter === true);
+  const { flip } = set.spoil(replica, "field-9");
+  put("balance", "1");
+  set.runUntil("a loss", () => healthOf(replica).hasLostKeys, 1000);
+  flip();
+}
+
+describe("corrupt data", () => {
+  test.each(["writer", "replica"])(
+    "at the %s is found by the scrub, and replaced while the set is idle",
+    (role) => {
+      const set = new SickSet({ scrubSeconds: () => 2 });
+      const { writer } = set;
+      const sick = role === "writer" ? writer : set.replicas[0]!;
+      set.spoil(sick, "<1>");
+      set.runUntil("the scrub", () => healthOf(sick).state === "corrupt", 5000);
+      set.expectWhole();
+      expect(set.writer === writer).toBe(role === "replica");
+    },
+  );
+
+  test("at both replicas is replaced beside writes, and they stay members", () => {
+    const set = new SickSet();
+    for (const replica of set.replicas) healthOf(replica).suspect(set.spoil(replica, "<1>").path);
+    set.runUntil("known damage", () => set.replicas.some((each) => healthOf(each).isCorrupt));
+    const { document } = set.writer.node!;
+    set.write(200);
+    set.expectWhole();
+    expect(set.writer.node!.document).toEqual(document);
+    expect(set.writer.node!.checkpoints.begunCount).toBe(2);
+  });
+
+  test("at the writer is found by a copy that fails, and the new node gets a sound one", () => {
+    const set = new SickSet();
+    const [sick, emptied] = [set.writer, set.replicas[0]!];
+    set.spoil(sick, "<1>");
+    set.switchOff(emptied);
+    emptied.process.disk.wipe();
+    emptied.process.boot();
+    set.expectWhole();
+    expect(set.writer === sick).toBe(false);
+  });
+
+  test("in the log that is kept for a replica makes that get a copy", () => {
+    const damage: string[] = [];
+    const set = new SickSet({ onDamage: (error) => damage.push(error.message) });
+    const absent = set.replicas[0]!;
+    set.switchOff(absent);
+    set.write(80);
+    const { path } = set.spoil(set.writer, "<75>", ".log");
+    absent.process.boot();
+    set.runUntil("a report", () => damage.length > 0, 10_000);
+    // A start would refuse that file.
+    expect(set.writer.process.disk.image().has(path)).toBe(false);
+    set.expectWhole();
+    expect(damage).toEqual([expect.stringContaining(path)]);
+  });
+
+  test("that has cost a replica a hash is replaced, though its tables read well again", () => {
+    const set = new SickSet();
+    loseHash(set, set.replicas[0]!);
+    set.expectWhole();
+  });
+
+  test("on all nodes makes none hand over or drop anything, and a lost key is not copied", () => {
+    const set = new SickSet();
+    const { writer, replicas } = set;
+    const epoch = epochOf(set);
+    const lose = ({ node }: Machine) =>
+      partsOf(node!.store).lsm.corruption.noteLoss(new Error("lost"));
+    for (const replica of replicas) lose(replica);
+    set.runFor(210);
+    lose(writer);
+    set.runFor(2000);
+    set.switchOff(replicas[0]!);
+    replicas[0]!.process.disk.wipe();
+    replicas[0]!.process.boot();
+    set.runFor(12_000);
+    expect(writer.node!.member!.status().peers.map(({ state }) => state)).toContain("checkpoint");
+    expect([epochOf(set), writer.node!.checkpoints.begunCount]).toEqual([epoch, 0]);
+  });
+
+  test("at a writer that has to keep its role is offered to no corrupt replica", () => {
+    const set = new SickSet();
+    for (const { node } of set.replicas)
+      node!.candidacy.configure({ priority: 0, isManualOnly: false });
+    set.corrupt(set.writer);
+    set.corrupt(set.replicas[0]!);
+    set.runFor(3000);
+    expect(set.writer.node!.checkpoints.begunCount).toBe(0);
+  });
+
+  test("stays in place if the replica's log has lost the checkpoint's frame, until the next copy", () => {
+    const set = new SickSet();
+    const sick = set.replicas[0]!;
+    const path = set.corrupt(sick);
+    const { store } = sick.node!;
+    set.runUntil("a copy", () => sick.node!.checkpoints.receiving !== undefined);
+    // As if a flush had deleted those files while the store closed.
+    const { log } = partsOf(store);
+    const close = log.close.bind(log);
+    log.close = () => {
+      close();
+      Object.defineProperty(log, "segments", { value: [] });
+    };
+    set.runUntil("its end", () => sick.node!.store !== store);
+    expect([healthOf(sick).isCorrupt, sick.process.disk.image().has(path)]).toEqual([true, true]);
+    set.expectWhole();
+  });
+});

@@ -1,0 +1,159 @@
+/** A store by itself with a damaged table: it keeps running, knows its health, and destroys nothing. */
+import { expect, test } from "bun:test";
+import { readSmallFile } from "../../../src/base/disk/file-system.ts";
+import { CorruptionError } from "../../../src/base/errors.ts";
+import { decodeFooter, FOOTER_BYTES } from "../../../src/lsm/table/table-format.ts";
+import { tablePath } from "../../../src/lsm/table/table-writer.ts";
+import { look } from "../../sim/cluster/store-contents.ts";
+import { execute } from "../../sim/string-commands.ts";
+import { badSectorsOf, flipBitAt } from "../../support/disk-damage.ts";
+import { numbered, TableStoreRig } from "../table-store-rig.ts";
+
+const KEYS = numbered("key-", 300);
+const VALUE = "v".repeat(100);
+const REGIONS = ["block", "fingerprints", "filter", "index", "properties", "footer"] as const;
+type Region = (typeof REGIONS)[number];
+
+class Rig extends TableStoreRig {
+  readonly badSectors = badSectorsOf(this.files);
+  path = "";
+
+  static async withTable(scrubSeconds = 0): Promise<Rig> {
+    const rig = await new Rig().open();
+    await rig.write(KEYS, () => Buffer.from(VALUE));
+    await rig.flush();
+    await rig.open({ scrubSeconds: () => scrubSeconds });
+    rig.path = tablePath("/data/tables", rig.parts.lsm.tables[0]!.id);
+    return rig;
+  }
+
+  get health() {
+    return this.store.housekeeping.health;
+  }
+
+  offsetOf(region: Region): number {
+    const bytes = readSmallFile(this.files, this.path);
+    if (region === "block") return 100;
+    if (region === "footer") return bytes.length - 20;
+    return decodeFooter(bytes.subarray(-FOOTER_BYTES), this.path, bytes.length)[region].offset + 1;
+  }
+
+  flip(region: Region): void {
+    flipBitAt(this.files, this.path, this.offsetOf(region));
+  }
+
+  async pass(seconds: number): Promise<void> {
+    const { corruption } = this.parts.lsm;
+    for (let i = 0; i < seconds; i++) {
+      corruption.maintain();
+      this.store.housekeeping.scrub.tick();
+      while (corruption.running !== undefined) await corruption.running;
+    }
+  }
+
+  /** Returns the distinct results of reading the keys. */
+  async read(keys = KEYS): Promise<Set<unknown>> {
+    const results = new Set();
+    for (const key of keys) {
+      const read = look(this.store, 0, (store) =>
+        execute(store, Buffer.from(key), { kind: "get" }),
+      );
+      results.add(await read.catch((error: Error) => error.name));
+    }
+    return results;
+  }
+}
+
+const FAULTS: Record<string, (rig: Rig, region: Region) => unknown> = {
+  "a wrong bit": (rig, region) => rig.flip(region),
+  "a bad sector": (rig, region) => rig.badSectors.set(rig.path, rig.offsetOf(region)),
+  "a cut": (rig, region) => rig.files.open(rig.path, "read-write").truncate(rig.offsetOf(region)),
+};
+
+for (const [name, spoil] of Object.entries(FAULTS)) {
+  test.each([...REGIONS])(
+    `${name} in a table's %s stops no flush, revives no key, and is found by the scrub`,
+    async (region) => {
+      const rig = await Rig.withTable(1);
+      const [deleted, overwritten] = [KEYS.slice(0, 20), KEYS.slice(20, 100)];
+      await rig.write(deleted, () => undefined);
+      spoil(rig, region);
+      await rig.write(overwritten, () => Buffer.from("new"));
+      await rig.flush();
+      await rig.pass(2);
+      expect(rig.health.state).toBe("corrupt");
+      expect(rig.parts.lsm.tables.reduce((sum, { recordCount }) => sum + recordCount, 0)).toBe(400);
+      expect(await rig.read(KEYS.slice(0, 100))).toEqual(new Set([null, "new"]));
+      expect([VALUE, "CorruptionError"]).toContainValues([...(await rig.read(KEYS.slice(100)))]);
+      await rig.store.close();
+    },
+  );
+}
+
+test.each(["fingerprints", "filter"] as const)(
+  "a store with damaged %s starts and counts, and a merge rebuilds them",
+  async (region) => {
+    const rig = await Rig.withTable();
+    rig.flip(region);
+    await rig.open();
+    await rig.write([...KEYS.slice(200), "more"], () => Buffer.from(VALUE));
+    await rig.flush();
+    await rig.pass(1);
+    expect(rig.health.state).toBe("corrupt");
+    expect(await look(rig.store, 0, ({ keyspace }) => keyspace.size())).toBe(301);
+    await rig.parts.lsm.compactFully();
+    await rig.pass(1);
+    expect([rig.health.state, await rig.read()]).toEqual(["sound", new Set([VALUE])]);
+    expect(rig.files.list("/data/tables").join()).not.toContain("corrupt");
+    await rig.store.close();
+  },
+);
+
+test("damage that a read has met is known after a restart, until the table reads well", async () => {
+  const rig = await Rig.withTable();
+  rig.flip("block");
+  expect(await rig.read()).toEqual(new Set([VALUE, "CorruptionError"]));
+  await rig.pass(1);
+  rig.flip("block");
+  await rig.open();
+  expect(rig.health.state).toBe("corrupt");
+  await rig.pass(1);
+  expect(rig.health.state).toBe("sound");
+  await rig.store.close();
+});
+
+test("one wrong read makes no store corrupt, and merges take the table again", async () => {
+  const rig = await Rig.withTable();
+  rig.flip("block");
+  expect(await rig.parts.lsm.compactFully()).toBe("damage");
+  rig.flip("block");
+  await rig.pass(1);
+  expect([rig.health.state, await rig.parts.lsm.compactFully()]).toEqual(["sound", "ok"]);
+  await rig.store.close();
+});
+
+test("a lost key is known after a restart, until an operator removes the mark", async () => {
+  const rig = await Rig.withTable();
+  rig.parts.lsm.corruption.noteLoss(new CorruptionError("lost", { path: "/data" }));
+  await rig.open();
+  await rig.pass(1);
+  expect(rig.health.state).toBe("corrupt");
+  rig.files.remove("/data/tables/LOST");
+  await rig.pass(1);
+  expect(rig.health.state).toBe("sound");
+  await rig.store.close();
+});
+
+test("the scrub keeps to its period, continues after a restart, and uses no block cache", async () => {
+  const rig = await Rig.withTable(2300);
+  await rig.pass(1200);
+  expect(rig.store.housekeeping.scrub.progress).toBeCloseTo(0.52, 1);
+  await rig.open({ scrubSeconds: () => 2300 });
+  const { cache } = rig.parts.lsm.info;
+  await rig.pass(1100);
+  expect(rig.store.housekeeping.scrub.lastRoundTime).toBe(0);
+  await rig.pass(101);
+  expect(rig.store.housekeeping.scrub.lastRoundTime).toBe(1_700_000_000);
+  expect([rig.health.state, rig.parts.lsm.info.cache]).toEqual(["sound", cache]);
+  await rig.store.close();
+});
