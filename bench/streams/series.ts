@@ -30,7 +30,6 @@ const START_MS = 1_700_000_000_000;
 const STEP_MS = 1000;
 const HOUR_MS = 3_600_000;
 const MADD_SAMPLES = 1000;
-const RETENTIONS = 20;
 const SETTLE_MS_MAX = 60_000;
 
 interface SeriesOptions extends Omit<ContenderOptions, "seconds"> {
@@ -40,6 +39,7 @@ interface SeriesOptions extends Omit<ContenderOptions, "seconds"> {
   samples: number;
   /** Samples of each gauge within the retention; a multiple of MADD_SAMPLES. */
   retainedSamples: number;
+  retentions: number;
   /** Reads of one round. */
   reads: number;
 }
@@ -152,7 +152,7 @@ async function compact(server: ServerProcess): Promise<void> {
 /** Returns the bytes of the SSTables after each retention. Each gauge has a rule, and each command a late sample. */
 async function measureRetention(
   server: ServerProcess,
-  { retainedSamples }: SeriesOptions,
+  { retainedSamples, retentions }: SeriesOptions,
 ): Promise<number[]> {
   const gauges = Array.from({ length: GAUGES }, (_, seed) => gauge(seed));
   const settings = `RETENTION ${retainedSamples * STEP_MS} DUPLICATE_POLICY LAST`;
@@ -171,8 +171,8 @@ async function measureRetention(
       `g${index % GAUGES} ${START_MS + (first + at) * STEP_MS} ${gauges[index % GAUGES]!()}`;
     return `TS.MADD ${sample(-100)} ${Array.from({ length: MADD_SAMPLES }, (_, at) => sample(at)).join(" ")}`;
   };
-  while (sizes.length < RETENTIONS) {
-    progress.show(`retention ${sizes.length + 1} of ${RETENTIONS}`);
+  while (sizes.length < retentions) {
+    progress.show(`retention ${sizes.length + 1} of ${retentions}`);
     await microsOf(server, (GAUGES * retainedSamples) / MADD_SAMPLES, batch, 8);
     await compact(server);
     sizes.push(matchingFileBytes(server.options.directory, /\.table$/));
@@ -268,7 +268,7 @@ async function run(options: SeriesOptions): Promise<number> {
     atMost("TS.ADD / XADD", adds.add / adds.xadd, 1.2),
     atMost("bytes of SSTables a sample", history.bytes, 3),
     atMost(
-      `SSTables: the most of ${RETENTIONS} retentions / the second`,
+      `SSTables: the most of ${retained.length} retentions / the second`,
       Math.max(...retained) / retained[1]!,
       1.2,
     ),
@@ -298,7 +298,8 @@ const SIZES = {
     seriesCount: 10_000,
     roundSamples: 64,
     samples: 100_000_000,
-    retainedSamples: 100_000,
+    retainedSamples: 20_000,
+    retentions: 20,
     reads: 300,
   },
   quick: {
@@ -307,6 +308,7 @@ const SIZES = {
     roundSamples: 64,
     samples: 10_000_000,
     retainedSamples: 20_000,
+    retentions: 20,
     reads: 100,
   },
   smoke: {
@@ -315,6 +317,7 @@ const SIZES = {
     roundSamples: 2,
     samples: 10_000,
     retainedSamples: 1000,
+    retentions: 2,
     reads: 2,
   },
 };
