@@ -78,8 +78,14 @@ test.each([
 
 test("series that the index has not read are tested by their new labels", async () => {
   await ask(
-    ["MULTI", ...times(6, (at) => `TS.ALTER s2${at} LABELS job web odd 2`), "EXEC"].join("; "),
+    [
+      "MULTI",
+      ...times(12, (at) => `SET filler${at} ${"x".repeat(20_000)}`),
+      ...times(6, (at) => `TS.ALTER s2${at} LABELS job web odd 2`),
+      "EXEC",
+    ].join("; "),
   );
+  await node.store.runUnit(() => expect(indexesOf(node.store).labels.open()!.hasUnread).toBeTrue());
   for (const filter of ["job=web", "job=web odd!=2", "job=web odd=(0,1)"]) await list(filter);
 });
 
