@@ -358,6 +358,7 @@ export class Store {
   /** `work` holds the results of prepare() from earlier runs of this unit. */
   beginUnit(work: UnitWork, isWriteCommand = false): void {
     this.#records.isWriteCommand = isWriteCommand;
+    this.#records.refusal = undefined;
     this.work = work;
     work.rewind();
     if (work.coldWaits > 0) this.#cold.beginRun(work);

@@ -236,6 +236,29 @@ test("a write that waits at its owner until it is given up never runs", async ()
   }
 });
 
+test.each(["a job", "a held command"])(
+  "%s outlasts the time limit of forwarded commands",
+  async (kind) => {
+    const fixture = await RoutingFixture.start(new SocketLinks({ timeoutMs: 6000 }), [1, 1]);
+    try {
+      fixture.renew();
+      const { there, cluster } = fixture;
+      const client = await fixture.named();
+      await ask(client, `SETBIT ${there} 120000000 1`);
+      const { store } = cluster.writer(1);
+      const late = Bun.sleep(7000);
+      using _turns = spyOn(store, "nextTurn").mockImplementation(() =>
+        kind === "a job" || store.hold.isTaken ? late : Bun.sleep(0),
+      );
+      const request = kind === "a job" ? `BITCOUNT ${there}` : `DEL${` ${there}`.repeat(9000)}`;
+      const { router } = cluster.writer(0).server.context.cluster!;
+      expect([await ask(client, request), router.counts.refusals]).toEqual([[":1\r\n"], 0]);
+    } finally {
+      await fixture.cluster.stop();
+    }
+  },
+);
+
 test.each([
   ["finds nothing, its connection ends", 0, "(closed)"],
   ["finds an element, it gets it", 1, "*2\r\n"],

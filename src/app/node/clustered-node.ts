@@ -242,13 +242,21 @@ export class ClusteredNode implements RunningNode {
     for (const name of ["replica-priority", "cluster-replica-no-failover"] as const)
       config.onChange(name, () => this.#node.candidacy.configure(preferenceOf(config)));
     this.#keeper = new MemoryKeeper(this.#parts, this.#node.store);
+    let renewedMs = 0;
     const showLife = (willPause = false): void => {
-      if (this.#node.member?.role === "writer") this.#peers.repeatHeartbeats(willPause);
-      this.#transport.keepAlive();
+      if (this.#node.member?.role === "writer") this.#peers.repeatHeartbeats(willPause, renewedMs);
+      this.#transport.keepAlive(renewedMs);
     };
     this.#keeper.onBusy = showLife;
     this.#endSigns = giveSignsOfLife(clock, {
       showLife,
+      doneCount: () => {
+        const context = this.#server?.context;
+        return context ? context.statistics.commands + context.broker.topics.triedCount : 0;
+      },
+      renew: () => {
+        renewedMs = clock.monotonicMs();
+      },
       work: () => this.#node.store.work,
       refuseStep: (refusal) => {
         const peerCount = this.#node.member?.status().peers.length ?? 0;

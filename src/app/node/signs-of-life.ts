@@ -19,6 +19,10 @@ const TOO_LONG = new Refusal(
 interface BusyNode {
   /** Sends the heartbeats and pings that are due. */
   showLife(): void;
+  /** Grows with work of which a turn cannot have an endless amount, such as the commands of clients. */
+  doneCount(): number;
+  /** Begins BUSY_MS_MAX again. */
+  renew(): void;
   /** Tells the running unit from others. */
   work(): object;
   refuseStep(refusal: Refusal): void;
@@ -31,6 +35,7 @@ export function giveSignsOfLife(
 ): () => void {
   let signMs = 0;
   let stepMs = 0;
+  let doneCount = 0;
   /** The work that had the last sign; undefined once its turn is over. */
   let work: object | undefined;
   const endTurn = (): void => {
@@ -40,9 +45,12 @@ export function giveSignsOfLife(
     const gapMs = clock.monotonicMs() - signMs;
     if (gapMs < SIGN_MS) return;
     signMs += gapMs;
+    const hasAdvanced = node.doneCount() !== doneCount;
+    doneCount = node.doneCount();
+    if (hasAdvanced) node.renew();
     node.showLife();
     if (work === undefined) clock.immediate(endTurn);
-    stepMs = work === node.work() ? stepMs + Math.min(gapMs, GAP_MS_MAX) : 0;
+    stepMs = work === node.work() && !hasAdvanced ? stepMs + Math.min(gapMs, GAP_MS_MAX) : 0;
     work = node.work();
     if (stepMs < STEP_MS_MAX) return;
     stepMs = 0;

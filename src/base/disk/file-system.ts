@@ -18,6 +18,7 @@ import {
   lacksDescriptor,
   withDescriptor,
 } from "../process/spare-descriptors.ts";
+import { showProgress } from "../progress.ts";
 import { DirectReads } from "./direct-reads.ts";
 import { type Cached, PageResidence, readCached } from "./page-cache.ts";
 
@@ -39,6 +40,9 @@ export interface File {
   truncate(bytes: number): void;
   close(): void;
 }
+
+/** A longer write has signs of life between its pieces. */
+const WRITTEN_BYTES_MAX = 4 << 20;
 
 export interface PathStatus {
   readonly isDirectory: boolean;
@@ -147,7 +151,9 @@ class DiskFile implements File {
     try {
       let done = 0;
       while (done < bytes.length) {
-        done += fs.writeSync(this.#descriptor, bytes, done, bytes.length - done, position + done);
+        const length = Math.min(WRITTEN_BYTES_MAX, bytes.length - done);
+        if (length < bytes.length) showProgress();
+        done += fs.writeSync(this.#descriptor, bytes, done, length, position + done);
       }
     } catch (cause) {
       throw growthError("write", this.path, cause);

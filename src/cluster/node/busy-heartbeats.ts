@@ -40,12 +40,18 @@ export class BusyHeartbeats {
     return silentMs > INTERVAL_MS;
   }
 
-  /** `willPause`: a long step follows, which then has the whole timeout. */
-  repeat(channel: number, linkTo: (node: string) => Link | undefined, willPause: boolean): void {
+  /** `willPause`: a long step follows, which then has the whole timeout. `renewedMs`: when the turn last showed that it is no endless loop. */
+  repeat(
+    channel: number,
+    linkTo: (node: string) => Link | undefined,
+    willPause: boolean,
+    renewedMs = 0,
+  ): void {
     const nowMs = this.#clock.monotonicMs();
     for (const [to, heartbeat] of this.#last) {
       const isLeftOut = this.#newestMs - heartbeat.madeMs > LEFT_OUT_MS;
-      if (isLeftOut || nowMs - heartbeat.madeMs > BUSY_MS_MAX) this.#last.delete(to);
+      if (isLeftOut || nowMs - Math.max(heartbeat.madeMs, renewedMs) > BUSY_MS_MAX)
+        this.#last.delete(to);
       else if (willPause || nowMs - heartbeat.sentMs >= INTERVAL_MS) {
         const link = linkTo(to);
         heartbeat.sentMs = nowMs;

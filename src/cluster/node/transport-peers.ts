@@ -113,9 +113,14 @@ export class TransportPeers implements PeerPort {
   }
 
   /** Called within long turns of a writer, also in the middle of a unit. */
-  repeatHeartbeats(willPause = false): void {
+  repeatHeartbeats(willPause = false, renewedMs = 0): void {
     this.#isRepeating = true;
-    this.#heartbeats.repeat(CHANNEL, (to) => this.#transport.link(to, "control"), willPause);
+    this.#heartbeats.repeat(
+      CHANNEL,
+      (to) => this.#transport.link(to, "control"),
+      willPause,
+      renewedMs,
+    );
     this.#isRepeating = false;
   }
 

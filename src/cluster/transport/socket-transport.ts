@@ -224,10 +224,10 @@ export class SocketTransport implements Transport, ConnectionHost, DialerHost {
     for (const connection of unflushed) connection.flush();
   }
 
-  keepAlive(): void {
+  keepAlive(renewedMs = 0): void {
     const nowMs = this.clock.monotonicMs();
     const busyMs = nowMs - this.#lastTickMs;
-    if (busyMs < this.limits.pingMs || busyMs > BUSY_MS_MAX) return;
+    if (busyMs < this.limits.pingMs || Math.min(busyMs, nowMs - renewedMs) > BUSY_MS_MAX) return;
     for (const connection of this.#connections) connection.keepAlive(nowMs);
   }
 

@@ -131,7 +131,7 @@ export interface Transport {
   /** Writes now what would be written at the end of the turn. */
   flush(): void;
   /** Pings within a long turn, in which no timer runs. Calls no handler. Undefined if links never end for silence. */
-  keepAlive?(): void;
+  keepAlive?(renewedMs?: number): void;
   /** Ends all links, calling onDown, and begins none. */
   stop(): void;
 }

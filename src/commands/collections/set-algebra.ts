@@ -17,18 +17,46 @@ import {
   readSource,
   type SourceElements,
   showElement,
+  sourceAt,
 } from "../shared/job-sources.ts";
-import { jobSteps, keyAt } from "../shared/long-replies.ts";
+import { jobSteps, keyAt, sourcesNamed } from "../shared/long-replies.ts";
 
 export type SetOperation = "union" | "inter" | "diff";
 
 /** Inputs that stay open during a step. Each takes some 40 KB. */
 const OPEN_INPUTS_MAX = 64;
 
+/** A combination may have a million inputs. A Buffer for each would make the collector pause for long. */
+export interface CombinedKey extends Omit<JobSource, "key" | "expiry"> {
+  /** One character per byte. */
+  readonly name: string;
+}
+
+/** Describes the keys at arguments [first, end). Throws as sourceAt(). */
+export function inputsAt(
+  context: CommandContext,
+  first: number,
+  end: number,
+  contents: readonly number[],
+): CombinedKey[] {
+  const inputs: CombinedKey[] = [];
+  for (let index = first; index < end; index++) {
+    const { content, count, size } = sourceAt(context, index, contents);
+    inputs.push({ name: context.request.latin1(index), content, count, size });
+  }
+  return inputs;
+}
+
+const withKey = ({ name, content, count }: CombinedKey) => ({
+  key: Buffer.from(name, "latin1"),
+  content,
+  count,
+});
+
 export interface Combination {
   readonly operation: SetOperation;
   /** Scores are aggregated in this order. */
-  readonly inputs: readonly JobSource[];
+  readonly inputs: readonly CombinedKey[];
   /** One for each input. A member of a set has its weight as score. */
   readonly weights: readonly number[];
   readonly aggregate: ScoreMerge;
@@ -72,7 +100,7 @@ function* probe(job: Job, combination: Combination, sink: ElementSink, countMax 
   let count = 0;
   const scoreAt = (at: number, member: JobElement): number | undefined => {
     if (at < opened.length) return scoreIn(opened[at]!, member);
-    const elements = openSource(job, inputs[at]!);
+    const elements = openSource(job, withKey(inputs[at]!));
     const score = scoreIn(elements, member);
     job.parts.collections.giveBack(elements);
     return score;
@@ -98,8 +126,8 @@ function* probe(job: Job, combination: Combination, sink: ElementSink, countMax 
     to: inputs[lead]!.count,
     isHeavy: inputs.length > OPEN_INPUTS_MAX,
     open: () => {
-      opened = inputs.slice(0, OPEN_INPUTS_MAX).map((input) => openSource(job, input));
-      return opened[lead] ?? openSource(job, inputs[lead]!);
+      opened = inputs.slice(0, OPEN_INPUTS_MAX).map((input) => openSource(job, withKey(input)));
+      return opened[lead] ?? openSource(job, withKey(inputs[lead]!));
     },
     visit: (elements: SourceElements, index: number) => {
       const member = kept.keep(showElement(elements, index, shown));
@@ -121,7 +149,7 @@ function* concatenate(job: Job, combination: Combination, sink: ElementSink): St
       member.score = zeroIfNaN(weighted(combination, at, member.score));
       sink.add(member);
     };
-    yield* readSource(job, input, new Relay(sink, add));
+    yield* readSource(job, withKey(input), new Relay(sink, add));
   }
 }
 
@@ -153,7 +181,12 @@ export function runCombination<T>(
 ): Steps<T> {
   const { operation, inputs } = combination;
   const size = resultSizeMax(combination) * (operation === "union" ? 1 : inputs.length);
-  return jobSteps(context, { sources: inputs.map(({ key }) => key), target, size, steps });
+  return jobSteps(context, {
+    ...sourcesNamed(inputs.map(({ name }) => name)),
+    target,
+    size,
+    steps,
+  });
 }
 
 /** Replaces the key at argument 1 by the result, and replies the number of its members. */

@@ -5,12 +5,12 @@ import { type JobElement, Relay } from "../../store/jobs/element.ts";
 import type { Job, Steps } from "../../store/jobs/job.ts";
 import { PageContent } from "../../store/types/collections/page.ts";
 import { collectionKeysFit } from "../shared/collection-arguments.ts";
-import { sourceAt } from "../shared/job-sources.ts";
 import { LongReply } from "../shared/long-replies.ts";
 import {
   type Combination,
   combine,
   countIntersection,
+  inputsAt,
   runCombination,
   type SetOperation,
   storeCombination,
@@ -27,9 +27,7 @@ const combinationOf = (
   first: number,
   end: number,
 ): Combination => {
-  const inputs = Array.from({ length: end - first }, (_, at) =>
-    sourceAt(context, first + at, [PageContent.SET]),
-  );
+  const inputs = inputsAt(context, first, end, [PageContent.SET]);
   return { operation, inputs, weights: inputs.map(() => 0), aggregate: Math.min };
 };
 

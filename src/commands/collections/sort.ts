@@ -44,6 +44,8 @@ const NO_BYTES = Buffer.alloc(0);
 const ORDER_BYTES = 6;
 /** Bytes of elements whose GET patterns are looked up together. */
 const LOOKUP_BYTES = 32 * 1024;
+/** Each write of the server is compared with the prefixes. With more patterns the job guards all keys. */
+const PREFIXES_MAX = 256;
 
 interface Options {
   isDescending: boolean;
@@ -311,7 +313,10 @@ function* run(context: CommandContext, options: Options): Steps {
   const patterns = [options.by ?? NO_BYTES, ...options.get].filter((each) => each.includes(STAR));
   const plan = {
     sources: [source.key],
-    prefixes: patterns.map((pattern) => pattern.subarray(0, pattern.indexOf(STAR))),
+    prefixes:
+      patterns.length > PREFIXES_MAX
+        ? [NO_BYTES]
+        : patterns.map((pattern) => pattern.subarray(0, pattern.indexOf(STAR))),
     size: source.size * (1 + options.get.length),
   };
   if (options.target === 0) {

@@ -3,6 +3,7 @@
  * the score 1.
  */
 
+import { countWork } from "../../base/progress.ts";
 import {
   integerArgument,
   isWord,
@@ -16,13 +17,13 @@ import { ElementSorter } from "../../store/jobs/element-sorter.ts";
 import type { Job, Steps } from "../../store/jobs/job.ts";
 import { PageContent } from "../../store/types/collections/page.ts";
 import { collectionKeysFit, doubleArgument } from "../shared/collection-arguments.ts";
-import { sourceAt } from "../shared/job-sources.ts";
 import { LongReply } from "../shared/long-replies.ts";
 import { replyScore } from "../shared/scores.ts";
 import {
   type Combination,
   combine,
   countIntersection,
+  inputsAt,
   runCombination,
   type SetOperation,
   storeCombination,
@@ -160,7 +161,10 @@ function* replyCombination(
 /** Redis adds the scores of the smallest input first, and the rounding of a sum depends on that. Equal sizes keep their order. */
 const smallestFirst = (combination: Combination): Combination => {
   const { inputs, weights } = combination;
-  const order = [...inputs.keys()].sort((a, b) => inputs[a]!.count - inputs[b]!.count);
+  const order = [...inputs.keys()].sort((a, b) => {
+    countWork(1);
+    return inputs[a]!.count - inputs[b]!.count;
+  });
   return {
     ...combination,
     inputs: order.map((at) => inputs[at]!),
@@ -179,7 +183,7 @@ const operate = (form: Form): Handler =>
     const first = form.at + 1;
     if (form.isStored && !collectionKeysFit(context, 1, 2)) return;
     if (!collectionKeysFit(context, first, first + keys)) return;
-    const inputs = Array.from({ length: keys }, (_, at) => sourceAt(context, first + at, CONTENTS));
+    const inputs = inputsAt(context, first, first + keys, CONTENTS);
     const query = optionsOf(context, form, keys);
     if (typeof query === "string") {
       reply.error(query);

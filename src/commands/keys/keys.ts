@@ -13,6 +13,7 @@ import { copyPlan } from "../../store/jobs/copy.ts";
 import type { Steps } from "../../store/jobs/job.ts";
 import { valueTypeOf } from "../../store/keyspace/value-types.ts";
 import { PageContent } from "../../store/types/collections/page.ts";
+import { SYNC_BYTES_MAX } from "../../store/types/strings/values.ts";
 import { jobSteps, keyAt } from "../shared/long-replies.ts";
 import { findAnyForRead } from "../shared/lookups.ts";
 import { rulesAt } from "../shared/series-links.ts";
@@ -63,10 +64,15 @@ function* copyKey(context: CommandContext, target: number, database: number): St
   store.findAny();
   const { type, expiry } = found;
   const targetSpace = store.databases.spaceOf(database);
+  // The strings of one transaction would all be in memory at once.
+  const bufferedBytesMax = Math.min(
+    store.valueBytesMax,
+    context.client.transaction === undefined ? Infinity : SYNC_BYTES_MAX,
+  );
   try {
     if (type === RecordType.PACKED) {
       store.copyPacked(keyAt(context, target), targetSpace);
-    } else if (type === RecordType.PAGED || strings.length > store.valueBytesMax) {
+    } else if (type === RecordType.PAGED || strings.length > bufferedBytesMax) {
       const plan = copyPlan(found, keyAt(context, 1), keyAt(context, target));
       (yield* jobSteps(context, { ...plan, targetSpace })).save(expiry);
     } else {

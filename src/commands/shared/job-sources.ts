@@ -77,7 +77,7 @@ export function showElement(elements: SourceElements, index: number, element: Jo
 /** Passes a range of the source's elements to `sink`. */
 export function readSource(
   job: Job,
-  source: JobSource,
+  source: Pick<JobSource, "key" | "content" | "count">,
   sink: ElementSink,
   { from, to }: IndexRange = { from: 0, to: source.count },
 ): Steps {

@@ -4,6 +4,7 @@
  */
 
 import { SlabWriter } from "../../base/memory/slab-pool.ts";
+import { counted } from "../../base/progress.ts";
 import { digestOfRequest } from "../../execution/arguments.ts";
 import type { CommandContext, HandlerResult } from "../../execution/handler.ts";
 import { ReplyWriter } from "../../resp/reply-writer.ts";
@@ -13,6 +14,8 @@ import { type JobPlan, LONG_ELEMENTS } from "../../store/jobs/jobs.ts";
 
 const STEP_BYTES = 128 * 1024;
 const BULKY_BYTES = 4 << 20;
+/** The objects that guard a million keys make the collector pause for longer than the writer timeout. */
+const NAMED_SOURCES_MAX = 32_768;
 
 /** Returns a copy of the key at argument `index`: a job outlives the bytes of its request. */
 export const keyAt = ({ request }: CommandContext, index: number): Buffer =>
@@ -32,6 +35,18 @@ export function jobSteps<T>(context: CommandContext, plan: JobPlan<T>, ordinal =
     // READONLY asks to spare the writer, and its replies may be too long to forward.
     canForward: () => router?.canForward(client) === true && !router.isReadonly(client),
   });
+}
+
+/** Returns the sources of a job, from names with one character per byte. A job on very many keys guards all keys instead. */
+export function sourcesNamed(
+  names: readonly string[],
+): Pick<JobPlan<unknown>, "sources" | "prefixes"> {
+  const areMany = names.length > NAMED_SOURCES_MAX;
+  const named = counted(areMany ? names.slice(0, 1) : names);
+  return {
+    sources: Array.from(named, (name) => Buffer.from(name, "latin1")),
+    prefixes: areMany ? [Buffer.alloc(0)] : [],
+  };
 }
 
 /** Runs a job that walks the keys. No guard has them all, so within a transaction or a script it stays in that unit. */
@@ -79,7 +94,11 @@ export class LongReply implements Outlet {
   }
 
   appendTo(reply: ReplyWriter): void {
-    for (const piece of this.#slabs.pieces) reply.rawPiece(piece);
+    for (const [at, piece] of this.#slabs.pieces.entries()) {
+      // A piece before the first byte of a reply would count as the end of the reply before it.
+      if (at === 0) reply.raw(piece.subarray(0, 1));
+      reply.rawPiece(at === 0 ? piece.subarray(1) : piece);
+    }
     reply.raw(this.writer.buffer.subarray(0, this.writer.length));
     // The result of a job in turns is used again if the unit is interrupted.
     if (!this.#job.isInTurns) this.writer.truncate(0);

@@ -11,7 +11,7 @@ import type { Job, Steps } from "../../store/jobs/job.ts";
 import { sizeOfBytes } from "../../store/jobs/jobs.ts";
 import { readString } from "../../store/jobs/string-reads.ts";
 import { SYNC_BYTES_MAX } from "../../store/types/strings/values.ts";
-import { jobSteps } from "../shared/long-replies.ts";
+import { jobSteps, sourcesNamed } from "../shared/long-replies.ts";
 import { findForRead } from "../shared/lookups.ts";
 
 const ONE_SOURCE = "ERR BITOP NOT must be called with a single source key.";
@@ -204,7 +204,6 @@ function* combined(
 ): Steps<readonly Buffer[]> {
   const names = sourcesOf(context, operation);
   const lengths = Array.from(counted(names), (name) => lengthsByKey.get(name)!);
-  const sources = Array.from(counted(names), (name) => Buffer.from(name, "latin1"));
   const to = endOfBits(operation, lengths, longest);
   const others = isAgainstOthers(operation) ? lengths.slice(0, -1) : [];
   const othersBytes = others.reduce((sum, length) => sum + Math.min(length, to), 0);
@@ -214,13 +213,18 @@ function* combined(
   if (bytes > SYNC_BYTES_MAX) admitWork(context, (operation === "one" ? 2 : 1) * longest);
   function* steps(job: Job): Steps<readonly Buffer[]> {
     const fold = new OperationFold(plan, isLong ? job : undefined);
-    for (const [index, key] of sources.entries()) {
+    for (const [index, name] of names.entries()) {
+      const key = Buffer.from(name, "latin1");
       const range = { from: 0, to: Math.min(to, lengths[index]!) };
       yield* readString(job, key, range, (slice, at) => fold.take(slice, at));
     }
     return fold.result;
   }
-  return yield* jobSteps(context, { sources, size: sizeOfBytes(bytes), steps }, bytes);
+  return yield* jobSteps(
+    context,
+    { ...sourcesNamed(names), size: sizeOfBytes(bytes), steps },
+    bytes,
+  );
 }
 
 export const BIT_OPERATION_HANDLERS: Handlers = { bitop };

@@ -5,6 +5,8 @@
  * Patterns are indexed by the literal text before their first wildcard, and then by that behind their last one. So a message
  * is matched only against patterns that begin and end as its channel does.
  */
+
+import { countWork } from "../../base/progress.ts";
 import { Glob } from "../../base/text/glob.ts";
 import { AffixMap } from "./affix-map.ts";
 
@@ -57,6 +59,8 @@ export class Topic<L> {
 const SPECIAL = "*?[]\\";
 
 export class Topics<L> {
+  /** The number of patterns that channels have been matched against. */
+  triedCount = 0;
   readonly #channels = new Map<string, Topic<L>>();
   readonly #patterns = new Map<string, Topic<L>>();
   readonly #shards = new Map<string, Topic<L>>();
@@ -102,8 +106,11 @@ export class Topics<L> {
     for (const bySuffix of this.#index.matching(channel)) {
       for (const patterns of bySuffix.matching(channel)) {
         bytes ??= Buffer.from(channel, "latin1");
-        for (const [topic, glob] of patterns)
+        for (const [topic, glob] of patterns) {
+          this.triedCount++;
+          countWork(1);
           if (glob.matches(bytes, 0, bytes.length)) topics.push(topic);
+        }
       }
     }
     return topics;

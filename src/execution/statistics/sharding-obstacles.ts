@@ -8,6 +8,8 @@
  *
  * Hot, but only in a plain cluster. The key of a command with one key is not hashed.
  */
+
+import { countWork } from "../../base/progress.ts";
 import { keyOfQualified } from "../../base/slots/database.ts";
 import { keySlotOf, type SlotHash } from "../../base/slots/slot.ts";
 import type { Request } from "../../resp/request.ts";
@@ -50,6 +52,7 @@ const noteTransaction = (client: Client, hash: SlotHash): void => {
   for (const [at, request] of requests.entries()) noteKeys(client, specs[at]!, request, hash);
   if (watchedKeys.size === 0) return;
   for (const name of watchedKeys) {
+    countWork(1);
     const key = Buffer.from(keyOfQualified(name), "latin1");
     noteSlot(client, keySlotOf(key, 0, key.length, hash));
   }

@@ -12,11 +12,15 @@ export const SEVERAL_SLOTS = -2;
 
 /** Returns the common key slot of the arguments at these places. */
 function keySlotOfPlaces(places: readonly number[], request: Request, hash: SlotHash): number {
-  const slots = places
-    .filter((at) => request.starts[at]! >= 0)
-    .map((at) => keySlotOf(request.bytes, request.starts[at]!, request.ends[at]!, hash));
-  const [first = NO_SLOT] = slots;
-  return slots.every((slot) => slot === first) ? first : SEVERAL_SLOTS;
+  let slot = NO_SLOT;
+  for (const at of places) {
+    countWork(1);
+    if (request.isLarge(at)) continue;
+    const each = keySlotOf(request.bytes, request.starts[at]!, request.ends[at]!, hash);
+    if (slot !== each && slot !== NO_SLOT) return SEVERAL_SLOTS;
+    slot = each;
+  }
+  return slot;
 }
 
 /** Returns the common key slot of all keys of a request. Hot. */

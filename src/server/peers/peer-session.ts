@@ -255,11 +255,16 @@ export class PeerSession implements PeerReplies {
     if (this.#cut !== undefined) queueMicrotask(() => this.#askForMore());
   }
 
-  /** Begins the timeouts of the units again if they wait for memory at either node, or their bytes are on their way. */
+  /** Begins the timeouts of the units again if they wait for memory at either node or for work that will end, or their bytes are on their way. */
   prolongIfServed(nowMs: number): void {
     const { work, context } = this.session;
     if (this.#units[this.#head]?.pieces?.isAwaited !== true) return;
-    if (!this.#hasMoved && !this.#socket.hasOffered && !context.server.account.isWaiting(work))
+    const { account, store, scripts } = context.server;
+    // Only a script may run for ever.
+    const isAtWork = store.hold.isTaken
+      ? scripts.long?.invocation === undefined
+      : store.jobs.delays(work);
+    if (!this.#hasMoved && !this.#socket.hasOffered && !account.isWaiting(work) && !isAtWork)
       return;
     this.#hasMoved = false;
     this.#arrivedMs.fill(nowMs, this.#head, this.#tail);

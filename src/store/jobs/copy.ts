@@ -110,6 +110,7 @@ function stringCopyPlan(
         // An absent chunk stands for zeros. The first is written all the same, so that no other value gets this version.
         else if (index === 0) records.parts.write(version, 0, ONE_ZERO, 0, 1);
         job.stagedVersion = version;
+        job.stagedChunks = index + 1;
       };
       for (let index = 0; index * CHUNK_BYTES < length; index++) yield () => copyChunk(index);
       const save = (expiry: number): void => {

@@ -123,7 +123,7 @@ const spareBlocks = newSpareList();
 
 export class Job {
   readonly parts: JobParts;
-  readonly #work: UnitWork;
+  readonly work: UnitWork;
   /** The key that gets the result; undefined if the job only reads. */
   readonly target: Buffer | undefined;
   /** The key spaces of the sources and of the target. */
@@ -136,6 +136,8 @@ export class Job {
   canWait = false;
   /** The newest version of parts that the job has written beside the target; 0 if there is none. */
   stagedVersion = 0;
+  /** The number of those parts, if they are the chunks of a string. */
+  stagedChunks = 0;
   /** Slabs that hold the reply. */
   readonly slabs: Buffer[] = [];
   /** Bytes taken from the budget. The owner of the unit's work gives them back. */
@@ -149,7 +151,7 @@ export class Job {
     { target, targetSpace, partsBefore = 0 }: JobTarget,
   ) {
     this.parts = parts;
-    this.#work = work;
+    this.work = work;
     this.target = target;
     this.space = parts.records.space;
     this.targetSpace = targetSpace ?? this.space;
@@ -183,11 +185,11 @@ export class Job {
   *reserve(bytes: number, share = RESERVED_SHARE): Steps {
     if (!this.canWait || bytes <= BYTES_FREE) return;
     this.returnDeposit();
-    if (this.#work.heldBytes > 0) return;
+    if (this.work.heldBytes > 0) return;
     const { account } = this.parts;
     const wanted = Math.ceil(Math.min(bytes, account.portionBytes * share));
     this.reservedBytes += wanted;
-    yield holdLarge(account, this.#work, wanted);
+    yield holdLarge(account, this.work, wanted);
   }
 
   /** Counts memory that the job has allocated, or freed if `bytes` is negative. */
@@ -223,8 +225,8 @@ export class Job {
   settleMemory(): void {
     const bytes = this.#reserveMissing();
     if (bytes === 0) return;
-    if (!this.isInTurns) takeLarge(this.parts.account, this.#work, bytes);
-    else if (!this.parts.account.tryForce(this.#work, bytes)) throw OUT_OF_MEMORY;
+    if (!this.isInTurns) takeLarge(this.parts.account, this.work, bytes);
+    else if (!this.parts.account.tryForce(this.work, bytes)) throw OUT_OF_MEMORY;
   }
 
   /** As settleMemory(), between two steps in turns. Returns a promise if the next step has to wait. */
@@ -235,15 +237,15 @@ export class Job {
     }
     const bytes = this.#reserveMissing();
     const needsDeposit =
-      bytes + this.#work.heldBytes === 0 && this.#usedBytes > BYTES_WITHOUT_DEPOSIT;
+      bytes + this.work.heldBytes === 0 && this.#usedBytes > BYTES_WITHOUT_DEPOSIT;
     this.#hasDeposit ||= needsDeposit;
-    return this.parts.account.take(this.#work, needsDeposit ? BYTES_FREE : bytes);
+    return this.parts.account.take(this.work, needsDeposit ? BYTES_FREE : bytes);
   }
 
   /** Called when the job ends or takes more. A script may run many jobs, so their deposits must not add up. */
   returnDeposit(): void {
     if (this.#hasDeposit)
-      this.parts.account.give(this.#work, Math.min(BYTES_FREE, this.#work.heldBytes));
+      this.parts.account.give(this.work, Math.min(BYTES_FREE, this.work.heldBytes));
     this.#hasDeposit = false;
   }
 
@@ -253,7 +255,7 @@ export class Job {
     const bytes = Math.max(missing, BYTES_FREE);
     // The deposit becomes a part of these bytes, and the job keeps its place in the account.
     const lacking = this.#hasDeposit ? bytes - BYTES_FREE : bytes;
-    if (!this.parts.account.couldFit(this.#work, lacking)) throw OUT_OF_MEMORY;
+    if (!this.parts.account.couldFit(this.work, lacking)) throw OUT_OF_MEMORY;
     this.#hasDeposit = false;
     this.reservedBytes += bytes;
     return lacking;
@@ -269,6 +271,7 @@ export class Job {
   *each<T>(loop: JobLoop<T>, outlet: Outlet): Steps {
     const { scheduler } = this.parts.clock;
     let index = loop.from;
+    countWork(1);
     let place: HashedPlace | undefined;
     const step = (): void => {
       const collection = loop.open();

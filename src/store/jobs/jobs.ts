@@ -11,6 +11,7 @@
  * jobs with a target take turns after all. They see the unit's earlier writes as copies (earlier-writes.ts).
  */
 
+import type { Timer } from "../../base/clock.ts";
 import { SlabWriter } from "../../base/memory/slab-pool.ts";
 import { showProgress } from "../../base/progress.ts";
 import { CommandError, Refusal, TooLarge, WritersRead } from "../../base/reply-errors.ts";
@@ -29,7 +30,7 @@ const REPLICA_ATTEMPTS_MAX = 2;
 const INPUT_CHANGES = new WritersRead("TRYAGAIN other clients keep changing this collection");
 /** Bounds a turn whatever the clock says. */
 const TURN_STEPS_MAX = 16;
-/** Keys stay held for so long after the last step. The command may be waiting for a client that waits for the keys. */
+/** Keys stay held for so long after the last step of their unit. The command may be waiting for a client that waits for the keys. */
 const HOLD_MS = 250;
 /** Each job in turns costs its unit another run. */
 const STAGED_JOBS_MAX = 1024;
@@ -96,6 +97,9 @@ interface Attempt<T> {
 
 export class Jobs {
   readonly #parts: JobsParts;
+  readonly #running = new Set<Attempt<unknown>>();
+  /** The guards that hold keys for a unit, and the timer that ends that. */
+  readonly #holds = new Map<UnitWork, { readonly guards: KeyGuard[]; timer?: Timer }>();
 
   constructor(parts: JobsParts) {
     this.#parts = parts;
@@ -119,6 +123,13 @@ export class Jobs {
       return error;
     work.overflowSequence = this.#parts.records.nextSequence;
     return FRAME_SHARED;
+  }
+
+  /** Returns true while a job takes turns for `work`, or holds keys that it may be waiting for. */
+  delays(work: UnitWork): boolean {
+    return this.#running
+      .values()
+      .some((each) => each.job.work === work || each.guard.hold !== undefined);
   }
 
   /** Returns a job that only reads, for a caller that runs the steps itself on a store that nothing changes. */
@@ -211,24 +222,30 @@ export class Jobs {
   #begin<T>(plan: JobPlan<T>, name: string, last: Attempt<T> | undefined): Attempt<T> {
     const { values, records, store, account } = this.#parts;
     const guard = values.beginGuard(plan.sources, records.space, plan);
-    const isHolding = last !== undefined && store.replica === undefined;
-    if (isHolding) values.guards.hold(guard, this.#parts.work());
-    const job = new Job(this.#parts, this.#parts.work(), plan);
+    const work = this.#parts.work();
+    const held = this.#holds.get(work)?.guards.filter(({ hold }) => hold !== undefined) ?? [];
+    const isHolding = (last !== undefined || held.length > 0) && store.replica === undefined;
+    if (isHolding) {
+      values.guards.hold(guard, work);
+      this.#holds.get(work)?.timer?.cancel();
+      this.#holds.set(work, { guards: [...held, guard] });
+    }
+    const job = new Job(this.#parts, work, plan);
     job.isInTurns = true;
     // A command that waits for the keys may have the memory.
     job.canWait = !isHolding;
     job.reservedBytes = last?.job.reservedBytes ?? 0;
     guard.onEnd = () => {
-      const version = job.stagedVersion;
+      const { stagedVersion: version, stagedChunks: count } = job;
       if (version !== 0)
-        void values.hideStaged({ space: job.targetSpace, key: plan.target!, version, count: 0 });
+        void values.hideStaged({ space: job.targetSpace, key: plan.target!, version, count });
     };
     const abandon = (): void => {
       values.guards.break(guard);
       account.slabs.giveAll(job.slabs);
     };
     const beganFull = store.housekeeping.refusal !== undefined;
-    const time = { nowMs: store.nowMs, findsExpired: this.#parts.work().findsExpired };
+    const time = { nowMs: store.nowMs, findsExpired: work.findsExpired };
     return {
       name,
       job,
@@ -242,8 +259,8 @@ export class Jobs {
   }
 
   async #runInTurns<T>(attempt: Attempt<T>, plan: JobPlan<T>, caller: JobCaller) {
-    const { clock, values } = this.#parts;
     const { job, guard } = attempt;
+    this.#running.add(attempt);
     try {
       const steps = plan.steps(job);
       while (attempt.outcome === undefined && !guard.isBroken) {
@@ -258,10 +275,20 @@ export class Jobs {
       attempt.outcome = error;
     } finally {
       job.returnDeposit();
+      this.#running.delete(attempt);
+      this.#letGoLater(job.work);
       attempt.earlier = undefined;
     }
-    if (guard.hold !== undefined) clock.after(HOLD_MS, () => values.guards.letGo(guard));
     return attempt;
+  }
+
+  #letGoLater(work: UnitWork): void {
+    const holds = this.#holds.get(work);
+    if (holds === undefined) return;
+    holds.timer ??= this.#parts.clock.after(HOLD_MS, () => {
+      this.#holds.delete(work);
+      for (const guard of holds.guards) this.#parts.values.guards.letGo(guard);
+    });
   }
 
   async #runTurn<T>(attempt: Attempt<T>, steps: Steps<T>): Promise<void> {

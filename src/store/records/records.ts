@@ -113,7 +113,7 @@ export class Records {
   onRoot: ((bytes: Uint8Array, start: number) => void) | undefined = undefined;
   /** Returns a number for the seed of a new collection. */
   salt = (): number => this.nextSequence;
-  /** Thrown by the next lookup of the batch. */
+  /** Thrown by the next lookup of the unit. */
   refusal: Refusal | undefined = undefined;
   #overlay: RecordOverlay | undefined = undefined;
 
@@ -152,7 +152,6 @@ export class Records {
   }
 
   beginBatch(): void {
-    this.refusal = undefined;
     this.unit.tag = 0;
     this.hashes.forget();
     const { images } = this.#memtable;

@@ -4,14 +4,20 @@ import { giveSignsOfLife } from "../../../src/app/node/signs-of-life.ts";
 import { countWork } from "../../../src/base/progress.ts";
 
 /** Works for `count` times `gapMs`. Returns the number of heartbeats, and the times of the refusals. */
-function run(count: number, gapMs: number, ends?: "turn" | "unit") {
-  const seen = { signs: 0, refusals: [] as number[] };
+function run(count: number, gapMs: number, ends?: "turn" | "unit" | "command") {
+  const seen = { signs: 0, renewals: 0, refusals: [] as number[] };
   const immediates: (() => void)[] = [];
   let nowMs = 0;
   let work = {};
   const stop = giveSignsOfLife(
     { monotonicMs: () => nowMs, immediate: (action) => immediates.push(action) },
-    { showLife: () => seen.signs++, work: () => work, refuseStep: () => seen.refusals.push(nowMs) },
+    {
+      showLife: () => seen.signs++,
+      work: () => work,
+      doneCount: () => (ends === "command" ? nowMs : 0),
+      renew: () => seen.renewals++,
+      refuseStep: () => seen.refusals.push(nowMs),
+    },
   );
   for (let left = count; left > 0; left--) {
     nowMs += gapMs;
@@ -24,7 +30,11 @@ function run(count: number, gapMs: number, ends?: "turn" | "unit") {
 }
 
 test("a step has heartbeats, and is refused before they end", () => {
-  expect(run(29_000, 1)).toEqual({ signs: 2900, refusals: [25_010] });
+  expect(run(29_000, 1)).toEqual({ signs: 2900, renewals: 0, refusals: [25_010] });
+});
+
+test("each command of a turn has the whole time", () => {
+  expect(run(600, 100, "command")).toEqual({ signs: 600, renewals: 600, refusals: [] });
 });
 
 test("turns, units and pauses of the process do not add up to a long step", () => {

@@ -90,6 +90,19 @@ test("a transaction swaps in a hash beyond the limit of a write, and replicas ha
   expect(await replica!.pipeline(reads)).toEqual(["OK", ["late", value], 0]);
 });
 
+test("a transaction changes and renames strings that do not fit its memory together", async () => {
+  const writer = await writerOf(cluster);
+  const keys = ["s0", "s1", "s2"];
+  for (const key of keys) await writer.ask("SET", key, "v".repeat(24_000_000));
+  const renames = keys.flatMap((key) => [
+    ["APPEND", key, key],
+    ["RENAME", key, `new:${key}`],
+  ]);
+  await writer.pipeline([["MULTI"], ...renames, ["EXEC"]]);
+  const ends = await writer.pipeline(keys.map((key) => ["GETRANGE", `new:${key}`, "-3", "-1"]));
+  expect(ends).toEqual(["vs0", "vs1", "vs2"]);
+});
+
 test("replicas that were stopped together keep their writer", async () => {
   const writer = await writerOf(cluster);
   const replicas = await replicasOf(cluster);

@@ -16,7 +16,7 @@ const SEEDS = Array.from({ length: 200 }, (_, seed) => seed)
   .slice(0, 6);
 
 /** Turns every pause of a writer into work that advances. */
-function repeatHeartbeats(cluster: AbstractCluster): void {
+function repeatHeartbeats(cluster: AbstractCluster, isRenewed = false): void {
   const all = cluster.nodes.map((node) => {
     const heartbeats = new BusyHeartbeats({ monotonicMs: () => cluster.scheduler.now });
     const linkTo = (to: string) =>
@@ -25,7 +25,8 @@ function repeatHeartbeats(cluster: AbstractCluster): void {
           cluster.send(node, to, { message: decodeMessage(bytes!)!, frames: [] }),
       }) as unknown as Link;
     const look = () => {
-      if (node.member?.role === "writer") heartbeats.repeat(0, linkTo, false);
+      if (node.member?.role === "writer")
+        heartbeats.repeat(0, linkTo, false, isRenewed ? cluster.scheduler.now : 0);
       cluster.scheduler.after(50, look);
     };
     look();
@@ -41,12 +42,13 @@ function repeatHeartbeats(cluster: AbstractCluster): void {
 /** Pauses the writer or all other nodes. Returns the time until the next claim; undefined if there is none. */
 function claimedAfterMs(
   seed: number,
-  who: "busy writer" | "hung writer" | "replicas",
+  who: "busy writer" | "writer of many commands" | "hung writer" | "replicas",
   pauseMs: number,
 ) {
   const cluster = new AbstractCluster(seed);
   const { scheduler, coordinator, checker } = cluster;
   if (who === "busy writer") repeatHeartbeats(cluster);
+  if (who === "writer of many commands") repeatHeartbeats(cluster, true);
   cluster.startCalm();
   scheduler.run(SETTLED_MS);
   const { epoch, writer } = coordinator.document;
@@ -64,6 +66,10 @@ function claimedAfterMs(
 test.each(SEEDS)("a busy writer stays, but not in an endless loop (seed %d)", (seed) => {
   expect(claimedAfterMs(seed, "busy writer", 20_000)).toBeUndefined();
   expect(claimedAfterMs(seed, "busy writer", 60_000)).toBeLessThan(31_000);
+});
+
+test("a writer stays through any number of long commands in one turn", () => {
+  expect(claimedAfterMs(SEEDS[0]!, "writer of many commands", 60_000)).toBeUndefined();
 });
 
 test.each(SEEDS)("a writer that hangs is replaced after its timeout (seed %d)", (seed) => {

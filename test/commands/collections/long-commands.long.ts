@@ -271,6 +271,21 @@ describe.skipIf(Bun.which("redis-server") === null)("commands on many elements",
     expect(await ask(dkv, "ZMSCORE out own hot")).toEqual(["1", hot!]);
   });
 
+  test("a transaction swaps two large keys in slow jobs while one of them is written", async () => {
+    const lines =
+      "COPY z out REPLACE; COPY z old REPLACE; MULTI; RENAME out tmp; RENAME old out; RENAME tmp old";
+    for (const line of lines.split("; ")) await ask(dkv, line);
+    const prepare = store.prepare.bind(store);
+    using _prepare = spyOn(store, "prepare").mockImplementation((start, ...rest) =>
+      prepare(() => Bun.sleep(300).then(start), ...rest),
+    );
+    expect(await whileWriting("EXEC", (round) => `ZADD out ${round} hot`)).toEqual([
+      "OK",
+      "OK",
+      "OK",
+    ]);
+  });
+
   test("combinations of many keys have few of them open at once", async () => {
     await expectSame("DEL tmp old out", "SADD tmp member:1 member:2 x", "SADD old member:2 y");
     const keys = `${"tmp a ".repeat(200)}old`;
@@ -401,6 +416,15 @@ describe.skipIf(Bun.which("redis-server") === null)("commands on many elements",
     const write = (round: number) => `MSET v:0 ${round} v:${COUNT - 1} ${round}`;
     const values = (await whileWriting("SORT l GET v:*", write)) as string[];
     expect(values[0]).toBe(values[COUNT - 1]!);
+  });
+
+  test("a union of very many keys shows one moment of them", async () => {
+    const write = (round: number) =>
+      `EVAL redis.call('sadd','first',${round})redis.call('sadd','last',-1-${round}) 0`;
+    const line = `SUNION none first a ${"none ".repeat(33_000)}last`;
+    const members = ((await whileWriting(line, write)) as string[]).map(Number);
+    const rounds = members.filter((each) => each < 0).map((each) => -1 - each);
+    expect(rounds.sort()).toEqual(members.filter((each) => each >= 0).sort());
   });
 
   test("several clients that store to one key at once all succeed", async () => {

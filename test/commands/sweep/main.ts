@@ -19,15 +19,20 @@ const WRITES_AFTER_KILL = 100;
 /** No swept command names it. */
 const DATABASE = 5;
 
-const { only, observed, ...scale } = new Command("sweep")
+const { only, observed, third, ...scale } = new Command("sweep")
   .option("--only <pattern>", "the commands to send", ".")
   .option("--observed", "with key events, tracking and a restricted user")
+  .option(
+    "--third <0|1|2>",
+    "sends each request by one of its routes; the three thirds are the whole",
+    Number,
+  )
   .option("--arguments <count>", "of a request", Number, 1 << 20)
   .option("--keys <count>", "small values of each type", Number, 10_000)
   .option("--elements <count>", "of a large collection", Number, 200_000)
-  .option("--bytes <count>", "of a long value", Number, 64 << 20)
+  .option("--bytes <count>", "of a long value", Number, 60 << 20)
   .parse()
-  .opts<Scale & { only: string; observed?: true }>();
+  .opts<Scale & { only: string; observed?: true; third?: number }>();
 
 const say = (line: string) => process.stdout.write(`${line}\n`);
 const faults: string[] = [];
@@ -69,7 +74,7 @@ async function send(specs: typeof SWEPT): Promise<void> {
     const startMs = performance.now();
     let longest = { silence: 0, title: spec.name, place: "" };
     const errors = new Set<string>();
-    for (const run of sweep.runsOf(spec)) {
+    for (const run of sweep.runsOf(spec, third)) {
       const result = await run();
       const before = epoch;
       epoch = await field(writer, "dkv", "cluster_epoch");

@@ -19,6 +19,7 @@ const ARGUMENT_BYTES_MAX = 1 << 20;
 const EXTENTS = /^(count|stop|end|max|radius|width|height|to_timestamp)$/;
 const TEXTS = /^"?(m1|new)"?$/;
 const LATE = 9e9;
+const SPARE_BYTES = 16;
 
 /** Ranges and counts cover two thirds of a large value, so that removals have work on both sides. */
 function textOf({ text, kind, name = "" }: Word, type: string, scale: Scale): string {
@@ -28,23 +29,29 @@ function textOf({ text, kind, name = "" }: Word, type: string, scale: Scale): st
 }
 
 function itemOf({ text }: Word, item: number): string {
+  if (text === "m1" || text === "new") return `m${item}`;
   if (text === "1-0") return `${item}-0`;
   if (text === "99999") return `${LATE + item}`;
-  return text === "*" ? `m${item}*` : text.replace(/^("?)(m1|new)/, `$1m${item}`);
+  return text === "*" ? `m${item}*` : text.replace("m1", `m${item}`);
 }
 
+/** The forms with two and three items show where the list ends, and which word counts it. */
 function withList(make: (items: number) => Form, type: string, hasKeys: boolean): SweepCase {
-  const { length } = make(1).words;
-  const itemWords = make(2).words.length - length;
+  const [two, three] = [make(2), make(3)];
+  const end = two.words.findLastIndex((word) => isAbout(two, word)) + 1;
+  const item = two.words.slice(end - (three.words.length - two.words.length), end);
+  const start = end - 2 * item.length;
   return (scale) => {
-    const form = make(Math.floor((scale.arguments - length) / itemWords));
-    let count = 0;
-    return form.words.map((word) => {
-      if (!isAbout(form, word) || word.kind === "token") return textOf(word, type, scale);
-      const item = 1 + Math.floor(count++ / itemWords);
-      if (word.kind !== "key") return itemOf(word, item);
-      return hasKeys ? `many:${type}:${item % scale.keys}` : `absent:${type}:${item}`;
-    });
+    const items = Math.floor((scale.arguments - two.words.length) / item.length);
+    const texts = two.words.map((word, at) =>
+      at < start && word.text !== three.words[at]!.text ? `${items}` : textOf(word, type, scale),
+    );
+    const words = texts.slice(0, start);
+    const keyOf = (at: number) =>
+      hasKeys ? `many:${type}:${at % scale.keys}` : `absent:${type}:${at}`;
+    for (let at = 1; at <= items; at++)
+      for (const word of item) words.push(word.kind === "key" ? keyOf(at) : itemOf(word, at));
+    return words.concat(texts.slice(end));
   };
 }
 
@@ -55,7 +62,8 @@ function withLongTexts(spec: CommandSpec, { words }: Form, type: string): SweepC
     return words.map((word) => {
       if (word.kind === "key") return `small:${type}`;
       if (!TEXTS.test(word.text)) return word.text;
-      return word.text.replace(/\w+/, "x".repeat(bytes / count - 16));
+      const text = "x".repeat(bytes / count - SPARE_BYTES);
+      return word.text.startsWith('"') ? `"${text}"` : text;
     });
   };
   return count === 0 ? [] : [make];

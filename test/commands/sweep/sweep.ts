@@ -6,7 +6,6 @@ import {
   FLAG_NOSCRIPT,
 } from "../../../src/execution/table/command-table.ts";
 import { askAll } from "../../support/dkv-cluster.ts";
-import { encodeRequest } from "../../support/raw-connection.ts";
 import { LIBRARIES } from "../generated/command-forms.ts";
 import type { Words } from "../generated/sample-values.ts";
 import { casesOf } from "./sweep-cases.ts";
@@ -44,9 +43,20 @@ export interface SweepResult {
   readonly title: string;
   readonly error: string | undefined;
   readonly isClosed: boolean;
-  /** The longest of all servers (silence-probe.ts), and where it ended. */
+  /** The longest of the writer (silence-probe.ts), and where it ended. */
   readonly silence: number;
   readonly place: string;
+}
+
+/** As encodeRequest(), without its garbage: the campaign sends gigabytes. */
+function encode(words: Words): Buffer {
+  const bytes = Buffer.allocUnsafe(words.reduce((sum, { length }) => sum + length + 16, 16));
+  let end = bytes.write(`*${words.length}`);
+  for (const word of words) {
+    end += bytes.write(`\r\n$${word.length}\r\n`, end, "latin1");
+    end += bytes.write(word, end, "latin1");
+  }
+  return bytes.subarray(0, end + bytes.write("\r\n", end));
 }
 
 /** Sends requests on a new connection. Replies are dropped as they come, but for their beginning and their end. */
@@ -54,8 +64,7 @@ function exchange(port: number, requests: Words[]) {
   const socket = connect(port, "127.0.0.1").setEncoding("latin1");
   let [head, tail] = ["", ""];
   socket.setTimeout(REPLY_MS_MAX, () => socket.destroy());
-  for (const words of [...requests, ["PING", LAST_WORD], ["QUIT"]])
-    socket.write(encodeRequest(words));
+  for (const words of [...requests, ["PING", LAST_WORD], ["QUIT"]]) socket.write(encode(words));
   socket.on("error", () => undefined);
   socket.on("data", (text: string) => {
     head += text.slice(0, KEPT_BYTES - head.length);
@@ -96,15 +105,16 @@ export class Sweep {
     ];
   }
 
-  /** Yields a function for each case and route, which sends it. */
-  *runsOf(spec: CommandSpec): Generator<() => Promise<SweepResult>> {
+  /** Yields a function for each case and route, which sends it. With `third`, only for one route of each case, in turn. */
+  *runsOf(spec: CommandSpec, third?: number): Generator<() => Promise<SweepResult>> {
     const scale = this.#scale;
     const inScript = { ...scale, arguments: Math.min(scale.arguments, SCRIPT_ARGUMENTS_MAX) };
-    for (const make of casesOf(spec)) {
-      const words = make(scale);
-      yield () => this.#run(spec, "alone", words);
-      yield () => this.#run(spec, "in MULTI", words);
-      if (!spec.has(FLAG_NOSCRIPT)) yield () => this.#run(spec, "in a script", make(inScript));
+    const routes = Object.keys(ROUTES).slice(0, spec.has(FLAG_NOSCRIPT) ? -1 : undefined);
+    for (const [at, make] of casesOf(spec).entries()) {
+      const chosen =
+        third === undefined ? routes : [routes[(spec.id + at + third) % routes.length]!];
+      for (const route of chosen)
+        yield () => this.#run(spec, route, make(route === "in a script" ? inScript : scale));
     }
   }
 
@@ -151,12 +161,9 @@ export class Sweep {
   }
 
   async #takeSilence(): Promise<Pick<SweepResult, "silence" | "place">> {
-    let longest = { silence: -1, place: "" };
-    for (const port of this.#ports) {
-      const [, silence, place] = /^(\d+) (.*)/.exec(`${await askAll(port, [["SILENCE"]])}`) ?? [];
-      if (place === undefined) throw new Error(`the server at port ${port} does not answer`);
-      if (Number(silence) > longest.silence) longest = { silence: Number(silence), place };
-    }
-    return longest;
+    const reply = await askAll(this.#ports[0]!, [["SILENCE"]]);
+    const [, silence, place] = /^(\d+) (.*)/.exec(`${reply}`) ?? [];
+    if (place === undefined) throw new Error("the writer does not answer");
+    return { silence: Number(silence), place };
   }
 }

@@ -458,6 +458,7 @@ test("a step that is refused for its length leaves no write, and ends no other c
 
 test("jobs within a held unit pause, and keep the headers of their replies", async () => {
   await ask("RPUSH", "list", ...numbered(MANY, (at) => [`${at}`]));
+  await ask("JSON.SET", "json", "$", JSON.stringify(numbered(2 * MANY, (at) => [`element ${at}`])));
   await ask("SETRANGE", "text", "2000000", "x");
   const lines = [
     ...[
@@ -468,7 +469,15 @@ test("jobs within a held unit pause, and keep the headers of their replies", asy
       "COPY list copy",
       "LTRIM copy 9 99",
     ],
-    ...["LRANGE copy 0 -1", "LPOS list 8999", "BITCOUNT text", "KEYS li*", "DUMP text", "DEL copy"],
+    ...[
+      "LRANGE copy 0 -1",
+      "LPOS list 8999",
+      "BITCOUNT text",
+      "KEYS li*",
+      "DUMP text",
+      "JSON.RESP json",
+      "DEL copy",
+    ],
   ].map((line) => line.split(" "));
   const script = `return {${lines.map((words) => `redis.call('${words.join("','")}')`)}}`;
   let expected = `*${lines.length}`;
