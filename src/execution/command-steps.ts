@@ -71,5 +71,3 @@ export function callHeld(
   context.reply.raw(paused.header);
   return paused.steps;
 }
-
-export const inSteps = (handler: Handler): Handler => handler;

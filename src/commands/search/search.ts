@@ -1,6 +1,5 @@
 /** The handlers of FT.*, with the two by which nodes ask each other (replica-sets.ts). */
 
-import { inSteps } from "../../execution/command-steps.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import { indexesOf } from "../../search/index/indexes.ts";
 import type { Steps } from "../../store/jobs/job.ts";
@@ -44,16 +43,16 @@ function writeForNode(context: CommandContext): void {
 
 const HANDLERS: Handlers = {
   ...DEFINITION_HANDLERS,
-  "ft.search": inSteps((context) => query(context, "search")),
-  "ft.aggregate": inSteps((context) => query(context, "aggregate")),
-  "ft.hybrid": inSteps(hybrid),
-  "ft.tagvals": inSteps(tagValues),
+  "ft.search": (context) => query(context, "search"),
+  "ft.aggregate": (context) => query(context, "aggregate"),
+  "ft.hybrid": hybrid,
+  "ft.tagvals": tagValues,
   "ft.explain": explain,
   "ft.explaincli": explainInLines,
   "ft.info": info,
   "ft.aliaslist": aliasList,
   "ft._list": list,
-  "ft._read": inSteps(readForNode),
+  "ft._read": readForNode,
   "ft._write": writeForNode,
 };
 

@@ -10,7 +10,6 @@
 import { NAN_FORMAT, SERIES_FORMAT } from "../../base/record/formats.ts";
 import { CommandError, Refusal } from "../../base/reply-errors.ts";
 import { hasSlot } from "../../base/slots/slot-ranges.ts";
-import { inSteps } from "../../execution/command-steps.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import { commandOf } from "../../execution/table/command-table.ts";
 import { SeriesRows, TAKEN, type TakeRow } from "../../search/labels/series-rows.ts";
@@ -150,7 +149,7 @@ function* answerNode(context: CommandContext): Steps {
 
 export const LABEL_QUERY_HANDLERS: Handlers = {
   ...Object.fromEntries(
-    LABEL_QUERIES.map((query) => [query, onIndexes(inSteps((context) => answer(context, query)))]),
+    LABEL_QUERIES.map((query) => [query, onIndexes((context) => answer(context, query))]),
   ),
-  "ts._read": onIndexes(inSteps(answerNode)),
+  "ts._read": onIndexes(answerNode),
 };

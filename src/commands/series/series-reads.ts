@@ -1,6 +1,5 @@
 /** TS.GET, TS.RANGE and TS.REVRANGE. A long range is a job. */
 import { isWord } from "../../execution/arguments.ts";
-import { inSteps } from "../../execution/command-steps.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import type { Job, Steps } from "../../store/jobs/job.ts";
 import {
@@ -69,6 +68,6 @@ function* replyRange(context: CommandContext, isReversed: boolean): Steps {
 
 export const SERIES_READ_HANDLERS: Handlers = {
   "ts.get": get,
-  "ts.range": inSteps((context) => replyRange(context, false)),
-  "ts.revrange": inSteps((context) => replyRange(context, true)),
+  "ts.range": (context) => replyRange(context, false),
+  "ts.revrange": (context) => replyRange(context, true),
 };

@@ -7,7 +7,6 @@ import {
 } from "../../base/record/series-shape.ts";
 import { formatShortest } from "../../base/text/double.ts";
 import { isWord, keysFit } from "../../execution/arguments.ts";
-import { inSteps } from "../../execution/command-steps.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import { ensure } from "../../rdb/byte-reader.ts";
 import type { SeriesOutline } from "../../rdb/rdb-series.ts";
@@ -186,7 +185,7 @@ function info(context: CommandContext): void {
 
 export const SERIES_SHAPE_HANDLERS: Handlers = {
   "ts.create": create,
-  "ts.alter": inSteps(alter),
+  "ts.alter": alter,
   "ts.createrule": createRule,
   "ts.deleterule": deleteRule,
   "ts.info": info,

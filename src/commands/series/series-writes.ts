@@ -6,7 +6,6 @@
 
 import { DuplicatePolicy } from "../../base/record/series-shape.ts";
 import { isSameKey, keysFit } from "../../execution/arguments.ts";
-import { inSteps } from "../../execution/command-steps.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import { sortedInSteps } from "../../search/labels/sort-steps.ts";
 import type { Steps } from "../../store/jobs/job.ts";
@@ -212,9 +211,9 @@ const remove = (context: CommandContext): Steps | undefined => {
 };
 
 export const SERIES_WRITE_HANDLERS: Handlers = {
-  "ts.add": inSteps(add),
-  "ts.madd": inSteps(addMany),
-  "ts.incrby": inSteps((context) => increase(context, 1)),
-  "ts.decrby": inSteps((context) => increase(context, -1)),
-  "ts.del": inSteps(remove),
+  "ts.add": add,
+  "ts.madd": addMany,
+  "ts.incrby": (context) => increase(context, 1),
+  "ts.decrby": (context) => increase(context, -1),
+  "ts.del": remove,
 };

@@ -1,3 +1,4 @@
+/** A loop copies so many bytes faster than a call does. */
 import { copyCounted, countBytes, countWork } from "../../base/progress.ts";
 import {
   Cell,
@@ -29,7 +30,6 @@ import {
 import type { LuaExports } from "./lua-module.ts";
 
 const SCRATCH_BYTES = 16_384;
-/** A loop copies so many bytes faster than a call does. */
 const LOOP_BYTES_MAX = 16;
 /** A step of the collector pays for 1 KiB, and one reply may have made much more. */
 const STEPS_MAX = 1024;
