@@ -1,4 +1,12 @@
-/** A loop copies so many bytes faster than a call does. */
+/**
+ * Reads and makes Lua's values where they lie, in the memory of the WebAssembly instance. A value, a string and a table are each
+ * given by address. Text has one character per byte.
+ *
+ * Only collect() runs the collector. So new objects need no anchor and no barrier until the host's function returns. A table
+ * from before needs touch() when it is written.
+ *
+ * Hot: used for each argument and each reply of a script.
+ */
 import { copyCounted, countBytes, countWork } from "../../base/progress.ts";
 import {
   Cell,
@@ -30,6 +38,7 @@ import {
 import type { LuaExports } from "./lua-module.ts";
 
 const SCRATCH_BYTES = 16_384;
+/** A loop copies so many bytes faster than a call does. */
 const LOOP_BYTES_MAX = 16;
 /** A step of the collector pays for 1 KiB, and one reply may have made much more. */
 const STEPS_MAX = 1024;
