@@ -4,7 +4,7 @@
  *     *.test.ts   the quick tier, `npm test`
  *     *.long.ts   the long tier, `npm run test:long`
  *
- *     ── most files, three at a time ──────────────►── ALONE, one at a time ──►
+ *     ── quick, then long files, three at a time ──►── ALONE, one at a time ──►
  *     ── SIMULATED, in the CPU time that those leave ─────────────────────────────►
  */
 import { existsSync, readdirSync } from "node:fs";
@@ -38,6 +38,8 @@ export const SIMULATED = [
   "test/sim/cluster/planted-bugs.long.ts",
 ];
 
+const OWN_OPTIONS = ["--long", "--all", "--update-timings"];
+
 /** Options of bun test whose value may be the next word. */
 const TAKES_VALUE = /^(-t|--(test-name-pattern|timeout|rerun-each|seed|reporter(-outfile)?))$/;
 
@@ -48,6 +50,11 @@ export function filesOf(tier) {
     .filter((file) => file.endsWith(TIERS[tier]))
     .filter((file) => tier === "quick" || !file.startsWith(CAMPAIGN_FOLDER))
     .sort();
+}
+
+/** Returns the quick files and the long ones. They run apart, so a quick test never waits for a large cluster's cores. */
+export function byTier(files) {
+  return Object.values(TIERS).map((ending) => files.filter((file) => file.endsWith(ending)));
 }
 
 /** Returns the files whose path contains `word`. Throws if there is none. */
@@ -61,18 +68,20 @@ function filesNamed(word, files) {
 
 /** Returns the files that the arguments of `npm test` choose, and the options for bun test. Throws if a path names no file. */
 export function planTests(args) {
-  const words = args.filter((word) => word !== "--long");
+  const words = args.filter((word) => !OWN_OPTIONS.includes(word));
   const isPath = (word, at) => !word.startsWith("-") && !TAKES_VALUE.test(words[at - 1]);
   const paths = words.filter(isPath);
   const tiers = args.includes("--long")
     ? ["long"]
-    : paths.length > 0
+    : paths.length > 0 || args.includes("--all")
       ? ["quick", "long"]
       : ["quick"];
   const all = tiers.flatMap(filesOf);
   const files =
     paths.length === 0 ? all : [...new Set(paths.flatMap((word) => filesNamed(word, all)))];
   return {
+    hasChecks: words.length === 0 && !args.includes("--long"),
+    updatesTimings: args.includes("--update-timings"),
     options: words.filter((word, at) => !isPath(word, at)),
     together: files.filter((file) => !ALONE.includes(file) && !SIMULATED.includes(file)),
     alone: files.filter((file) => ALONE.includes(file)),

@@ -6,12 +6,13 @@
  * program that tests need and that cannot be installed is a failure.
  */
 import { spawn, spawnSync } from "node:child_process";
-import { once } from "node:events";
+import { EventEmitter, once } from "node:events";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { runChecks } from "./checks.mjs";
+import { CpuLog, TIMINGS_FILE } from "./cpu-log.mjs";
 import { Failures } from "./failures.mjs";
-import { readPlan } from "./test-plan.mjs";
+import { byTier, readPlan } from "./test-plan.mjs";
 import {
   findBun,
   installMoto,
@@ -26,17 +27,20 @@ const USAGE = `Usage: npm test [-- <path>… <option of bun test>…]
 
   npm test                       types, lint, layers and unused code, then the quick tier: *.test.ts
   npm run test:long              the long tier: *.long.ts
+  npm test -- --all              the checks and both tiers, as in CI
   npm test -- test/lsm golden    the files of both tiers that have one of these words in their path
   npm test -- -t DBSIZE          only the tests with such a name
-  npm test -- --update-timings   also rewrites test/timings.json, by which slow files start first`;
+  npm test -- --update-timings   also writes each file's CPU time to test/timings.json, by which files start`;
 
 /** For tests and hooks without one of their own: those that start processes take long on a busy machine. */
 const TIMEOUT = "--timeout=300000";
 
 /** Slow files start first, or one of them ends the run beside an idle core. A file without an entry counts as slow. */
-const TIMINGS = `--timings=${join("test", "timings.json")}`;
+const TIMINGS = `--timings=${TIMINGS_FILE}`;
 /** Many tests wait for processes: three files at a time keep two cores busy. */
 const TOGETHER = [TIMEOUT, TIMINGS, "--parallel=3"];
+/** With --isolate, test/support/setup.ts runs for each file. */
+const ALONE = [TIMEOUT, "--isolate"];
 const SIMULATED = ["--timeout=3600000", TIMINGS, "--parallel=2"];
 const LOWEST_PRIORITY = "19";
 
@@ -80,7 +84,7 @@ function signalGroup(child, signal) {
  * Runs bun test on `files`. Returns the counts of its summary (` 12 pass`, ` 1 fail`), and the lines about what failed or was skipped.
  * With `behind`, a promise, it runs in the background, and its output is held back until that has resolved.
  */
-async function runPass(program, files, args, behind) {
+async function runPass(variables, files, args, behind) {
   if (files.length === 0 || isInterrupted) return { passed: 0, failed: 0, lines: [] };
   const words = [findBun(), "test", ...args, ...files.map((file) => `./${file}`)];
   const options = {
@@ -91,7 +95,7 @@ async function runPass(program, files, args, behind) {
       ...NO_COLLECTOR_TIMER,
       ...process.env,
       DKV_INVARIANTS: "1",
-      DKV_TEST_PROGRAM: program,
+      ...variables,
     },
     stdio: ["ignore", "inherit", "pipe"],
   };
@@ -125,30 +129,45 @@ async function runPass(program, files, args, behind) {
   return { passed: count("pass"), failed, lines };
 }
 
-/** Returns the counts and lines of all passes. */
-async function runTests({ options, together, alone, simulated }) {
-  const program = process.env.DKV_TEST_PROGRAM ?? buildProgram();
-  const untimed = options.filter((word) => word !== "--update-timings");
-  const first = runPass(program, together, [...TOGETHER, ...options]);
-  const second = first.then(() => runPass(program, alone, [TIMEOUT, ...untimed]));
-  const third = runPass(program, simulated, [...SIMULATED, ...untimed], second);
-  const passes = await Promise.all([first, second, third]);
+/** Installs the programs that tests need, and runs all passes. Returns their counts and lines, and the programs that are absent. */
+async function runTests({ options, together, alone, simulated, updatesTimings }, checking) {
+  const cpuLog = new CpuLog();
+  const variables = {
+    DKV_TEST_PROGRAM: process.env.DKV_TEST_PROGRAM ?? buildProgram(),
+    DKV_TEST_CPU_LOG: cpuLog.path,
+  };
+  const foreground = new EventEmitter();
+  // The checks and the simulations run while the installations wait for the network.
+  const simulating = runPass(
+    variables,
+    simulated,
+    [...SIMULATED, ...options],
+    once(foreground, "end"),
+  );
+  const absent = [...installNeeds("test"), ...installMoto()];
+  await checking;
+  const passes = [];
+  for (const files of byTier(together))
+    passes.push(await runPass(variables, files, [...TOGETHER, ...options]));
+  passes.push(await runPass(variables, alone, [...ALONE, ...options]));
+  foreground.emit("end");
+  passes.push(await simulating);
+  say(cpuLog.summary());
+  if (updatesTimings) cpuLog.updateTimings();
   return {
+    absent,
     passed: passes.reduce((sum, { passed }) => sum + passed, 0),
     failed: passes.reduce((sum, { failed }) => sum + failed, 0),
     lines: passes.flatMap(({ lines }) => lines),
   };
 }
 
-const args = process.argv.slice(2);
-const plan = readPlan(args, USAGE);
+const plan = readPlan(process.argv.slice(2), USAGE);
 installPackages({ dev: true });
-// The checks run while the installations wait for the network.
-const checking = args.length === 0 ? runChecks() : { passed: 0, failed: 0, names: [] };
-const absent = [...installNeeds("test"), ...installMoto()];
-const missing = process.env.CI === "true" ? absent : [];
+const checking = plan.hasChecks ? runChecks() : { passed: 0, failed: 0, names: [] };
+const tests = await runTests(plan, checking);
 const checks = await checking;
-const tests = await runTests(plan);
+const missing = process.env.CI === "true" ? tests.absent : [];
 const noneRan = tests.passed === 0 && tests.failed === 0;
 if (noneRan) say("dkv: no test ran");
 const failed = checks.failed + tests.failed + missing.length;

@@ -2,13 +2,13 @@
 import { expect, test } from "bun:test";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { ALONE, filesOf, planTests, SIMULATED } from "../../scripts/test-plan.mjs";
+import { ALONE, byTier, filesOf, planTests, SIMULATED } from "../../scripts/test-plan.mjs";
 
 const ROOT = join(import.meta.dirname, "../..");
 
 function chosenBy(...args: string[]): string[] {
   const { together, alone, simulated } = planTests(args);
-  return [...together, ...alone, ...simulated].sort();
+  return [...byTier(together).flat(), ...alone, ...simulated].sort();
 }
 
 function runScript(script: string, ...args: string[]) {
@@ -31,6 +31,13 @@ test("each file that declares tests runs in exactly one tier, or in a campaign",
   expect(declaring.filter((file) => both.includes(file) === isOfCampaign(file))).toEqual([]);
 });
 
+test("--all has the checks and both tiers", () => {
+  expect(chosenBy("--all")).toEqual([...chosenBy(), ...chosenBy("--long")].sort());
+  expect(planTests([])).toMatchObject({ hasChecks: true, updatesTimings: false });
+  const plan = planTests(["--all", "--update-timings"]);
+  expect(plan).toMatchObject({ hasChecks: true, updatesTimings: true, options: [] });
+});
+
 test("the files that run alone or in the background exist", () => {
   expect(filesOf("long")).toEqual(expect.arrayContaining([...ALONE, ...SIMULATED]));
 });
@@ -44,7 +51,11 @@ test("a path chooses from both tiers, however it is typed", () => {
 });
 
 test("the name after -t is no path", () => {
-  expect(planTests(["-t", "wal"])).toEqual({ ...planTests([]), options: ["-t", "wal"] });
+  expect(planTests(["-t", "wal"])).toEqual({
+    ...planTests([]),
+    hasChecks: false,
+    options: ["-t", "wal"],
+  });
 });
 
 test.each([
