@@ -179,10 +179,10 @@ export class Topology {
   /** Who had each slot, as indexes into the sets that there are now. */
   #ownersBefore({ topology, ownSetId }: TopologyPast): Int32Array {
     const indexes = new Map(this.sets.map((set, index) => [set.id, index]));
-    return Int32Array.from({ length: SLOT_COUNT }, (_, slot) => {
-      const id = topology.ownerOf(slot)?.id;
-      return id === undefined || id === ownSetId ? UNOWNED : (indexes.get(id) ?? UNOWNED);
-    });
+    const owners = new Int32Array(SLOT_COUNT).fill(UNOWNED);
+    for (const { start, end, set } of topology.runs)
+      if (set.id !== ownSetId) owners.fill(indexes.get(set.id) ?? UNOWNED, start, end + 1);
+    return owners;
   }
 
   /** Slots that nobody claims stay with who had them. */

@@ -19,7 +19,6 @@ import {
   rangesWhere,
   removeSlots,
   type SlotRange,
-  slotsOf,
 } from "../../base/slots/slot-ranges.ts";
 import type { MoveState } from "../../store/slots/frame-steps.ts";
 
@@ -80,6 +79,9 @@ interface Step extends TimedFrame {
   readonly slots: readonly SlotRange[];
   readonly span: SetSpan;
 }
+
+/** A frozen slot has its freeze. Undefined: the set does not have the keys of the slot. */
+type SlotState = Step | "served" | undefined;
 
 export function isCut<Span extends SetSpan>(
   result: ClusterCut<Span> | NoCut,
@@ -305,35 +307,41 @@ class Cutting<Span extends SetSpan> {
     );
   }
 
-  /** Returns for each slot the spans that own it at their cuts. */
-  #owners(): Span[][] {
-    const owners = Array.from({ length: SLOT_COUNT }, (): Span[] => []);
+  /** Returns for each slot the spans that own it at their cuts. The slots of one owner share a list. */
+  #owners(): (readonly Span[])[] {
+    const owners = new Array<readonly Span[]>(SLOT_COUNT).fill([]);
+    const add = (slot: number, spans: readonly Span[]) => {
+      owners[slot] = owners[slot]!.length === 0 ? spans : [...owners[slot]!, ...spans];
+    };
     const frozen: (readonly [number, Span])[] = [];
     for (const span of this.#spans.filter((each) => this.#hasCut(each))) {
-      for (const [slot, freeze] of this.#heldSlots(span)) {
-        if (freeze !== undefined && this.#find("begin", freeze.id) === undefined)
-          frozen.push([slot, span]);
-        else if (freeze === undefined || !this.#isWithin(this.#find("open", freeze.id)))
-          owners[slot]!.push(span);
+      const held = this.#heldSlots(span);
+      const alone = [span];
+      for (let slot = 0; slot < SLOT_COUNT; slot++) {
+        const state = held[slot];
+        if (state === undefined) continue;
+        if (state === "served") add(slot, alone);
+        else if (this.#find("begin", state.id) === undefined) frozen.push([slot, span]);
+        else if (!this.#isWithin(this.#find("open", state.id))) add(slot, alone);
       }
     }
     // The destination is unknown. If another set serves the slot, that has opened it before its first base.
     const unserved = frozen.filter(([slot]) => owners[slot]!.length === 0);
-    for (const [slot, span] of unserved) owners[slot]!.push(span);
+    for (const [slot, span] of unserved) add(slot, [span]);
     return owners;
   }
 
-  /** Returns the slots whose keys the span has at its cut, each with its freeze if it is frozen. */
-  #heldSlots(span: SetSpan): Map<number, Step | undefined> {
-    const held = new Map<number, Step | undefined>(
-      slotsOf(slotsAtStart(span)).map((slot) => [slot, undefined]),
-    );
+  /** Returns the state of each slot at the span's cut. */
+  #heldSlots(span: SetSpan): SlotState[] {
+    const held = new Array<SlotState>(SLOT_COUNT).fill(undefined);
+    const mark = (slots: readonly SlotRange[], state: SlotState) => {
+      for (const { start, end } of slots) held.fill(state, start, end + 1);
+    };
+    mark(slotsAtStart(span), "served");
     for (const step of this.#all.get(span)!.filter((each) => this.#isWithin(each))) {
-      for (const slot of slotsOf(step.slots)) {
-        if (step.kind === "freeze") held.set(slot, step);
-        else if (step.kind === "open" || step.kind === "thaw") held.set(slot, undefined);
-        else held.delete(slot);
-      }
+      if (step.kind === "freeze") mark(step.slots, step);
+      else if (step.kind === "open" || step.kind === "thaw") mark(step.slots, "served");
+      else mark(step.slots, undefined);
     }
     return held;
   }
@@ -370,7 +378,7 @@ class Cutting<Span extends SetSpan> {
   }
 
   #cut(owners: readonly (readonly Span[])[]): ClusterCut<Span> {
-    const sets = [...new Set(owners.flat())].map((span) => ({
+    const sets = [...new Set(owners.map((spans) => spans[0]!))].map((span) => ({
       span,
       before: this.#before.get(span),
       timeMs: this.#before.get(span)?.clockMs ?? Math.min(this.#atMs, span.untilMs),

@@ -39,9 +39,9 @@ export function rangesOfSlots(slots: Iterable<number>): SlotRange[] {
 }
 
 export function slotsOf(ranges: Ranges): number[] {
-  return ranges.flatMap(({ start, end }) =>
-    Array.from({ length: end - start + 1 }, (_, index) => start + index),
-  );
+  const slots: number[] = [];
+  for (const { start, end } of ranges) for (let slot = start; slot <= end; slot++) slots.push(slot);
+  return slots;
 }
 
 export function slotCount(ranges: Ranges): number {

@@ -30,9 +30,10 @@ export interface TreeChange {
 
 export function childrenOf(view: TreeView, path: string): string[] {
   const names: string[] = [];
+  const prefix = path === "/" ? path : `${path}/`;
   for (const other of view.keys()) {
-    if (other !== "/" && parentOf(other) === path)
-      names.push(other.slice(other.lastIndexOf("/") + 1));
+    if (other !== "/" && other.startsWith(prefix) && !other.includes("/", prefix.length))
+      names.push(other.slice(prefix.length));
   }
   return names.sort();
 }

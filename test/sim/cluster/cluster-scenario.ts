@@ -11,6 +11,8 @@
 
 import { ANY_SIZE_FORMAT } from "../../../src/base/record/formats.ts";
 import { MemoryEnsemble } from "../../../src/cluster/coordination/memory-ensemble.ts";
+import { childrenOf } from "../../../src/cluster/coordination/memory-tree.ts";
+import { MOVES_PATH } from "../../../src/cluster/coordination/paths.ts";
 import type { ClusterMode } from "../../../src/cluster/current-topology.ts";
 import { HeldUnit } from "../../../src/execution/held-unit.ts";
 import { JobQueue } from "../../support/job-queue.ts";
@@ -456,8 +458,9 @@ class ClusterRun {
   }
 
   get #isSettled(): boolean {
-    const isDraining = this.#nodes.sets.some((set) => set.isDraining);
-    return !isDraining && openMoves(this.#ensemble).length === 0;
+    // This is asked after each event, so it parses no document while there is a move.
+    if (childrenOf(this.#ensemble.view, MOVES_PATH).length > 0) return false;
+    return !this.#nodes.sets.some((set) => set.isDraining);
   }
 
   /** What a check finds is this run's failure: it may be asked where nobody waits for what is thrown. */
