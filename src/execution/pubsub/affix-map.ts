@@ -22,10 +22,14 @@ export class AffixMap<T> {
     const known = this.get(affix);
     if (known !== undefined) return known;
     const value = make();
-    const entries = this.#byLength.get(affix.length) ?? new Map<string, T>();
-    this.#byLength.set(affix.length, entries.set(affix, value));
-    this.#size++;
+    this.set(affix, value);
     return value;
+  }
+
+  set(affix: string, value: T): void {
+    const entries = this.#byLength.get(affix.length) ?? new Map<string, T>();
+    if (!entries.has(affix)) this.#size++;
+    this.#byLength.set(affix.length, entries.set(affix, value));
   }
 
   delete(affix: string): void {

@@ -100,7 +100,6 @@ export class Broker {
 
   /** Returns false if the subscription exists already. */
   subscribe(subscriber: Subscriber, kind: TopicKind, name: string): boolean {
-    countWork(1);
     const names = subscriber.names.of(kind);
     const { size } = names;
     if (names.add(name).size === size) return false;
@@ -112,7 +111,6 @@ export class Broker {
 
   /** Returns false if there is no such subscription. */
   unsubscribe(subscriber: Subscriber, kind: TopicKind, name: string): boolean {
-    countWork(1);
     if (!subscriber.names.of(kind).delete(name)) return false;
     subscriber.bytes -= name.length + SUBSCRIPTION_BYTES;
     this.topics.remove(kind, name, subscriber);

@@ -24,6 +24,7 @@ export class Topic<L> {
   readonly listeners: L[];
   /** The beginning of each encoded message, once there has been one. */
   head: Buffer | undefined = undefined;
+  #glob: Glob | undefined = undefined;
   #places: Map<L, number> | undefined = undefined;
 
   constructor(kind: TopicKind, name: string, listener: L) {
@@ -50,6 +51,12 @@ export class Topic<L> {
     this.#places?.set(last, place);
   }
 
+  /** REQUIRES: it is a pattern. */
+  matches(channel: Buffer): boolean {
+    this.#glob ??= new Glob(Buffer.from(this.name, "latin1"));
+    return this.#glob.matches(channel, 0, channel.length);
+  }
+
   #placeOf(listener: L): number {
     if (this.#places === undefined) return this.listeners.indexOf(listener);
     return this.#places.get(listener) ?? -1;
@@ -64,7 +71,8 @@ export class Topics<L> {
   readonly #channels = new Map<string, Topic<L>>();
   readonly #patterns = new Map<string, Topic<L>>();
   readonly #shards = new Map<string, Topic<L>>();
-  readonly #index = new AffixMap<AffixMap<Map<Topic<L>, Glob>>>("prefix");
+  /** A pattern that is alone with its beginning has no maps: those of a million make the collector pause for seconds. */
+  readonly #index = new AffixMap<Topic<L> | AffixMap<Set<Topic<L>>>>("prefix");
 
   get isEmpty(): boolean {
     return this.#channels.size + this.#patterns.size + this.#shards.size === 0;
@@ -79,6 +87,7 @@ export class Topics<L> {
   }
 
   add(kind: TopicKind, name: string, listener: L): void {
+    countWork(1);
     const topics = this.#mapOf(kind);
     const known = topics.get(name);
     known?.add(listener);
@@ -89,6 +98,7 @@ export class Topics<L> {
   }
 
   remove(kind: TopicKind, name: string, listener: L): void {
+    countWork(1);
     const topics = this.#mapOf(kind);
     const topic = topics.get(name);
     topic?.remove(listener);
@@ -104,12 +114,14 @@ export class Topics<L> {
     if (kind === "shard" || this.#patterns.size === 0) return topics;
     let bytes: Buffer | undefined;
     for (const bySuffix of this.#index.matching(channel)) {
-      for (const patterns of bySuffix.matching(channel)) {
+      for (const patterns of bySuffix instanceof Topic
+        ? [[bySuffix]]
+        : bySuffix.matching(channel)) {
         bytes ??= Buffer.from(channel, "latin1");
-        for (const [topic, glob] of patterns) {
+        for (const topic of patterns) {
           this.triedCount++;
           countWork(1);
-          if (glob.matches(bytes, 0, bytes.length)) topics.push(topic);
+          if (topic.matches(bytes)) topics.push(topic);
         }
       }
     }
@@ -122,21 +134,25 @@ export class Topics<L> {
   }
 
   #addPattern(topic: Topic<L>): void {
-    const { name } = topic;
-    this.#index
-      .obtain(literalPrefix(name), () => new AffixMap("suffix"))
-      .obtain(literalSuffix(name), () => new Map())
-      .set(topic, new Glob(Buffer.from(name, "latin1")));
+    const prefix = literalPrefix(topic.name);
+    const known = this.#index.obtain(prefix, () => topic);
+    if (known === topic) return;
+    const bySuffix = known instanceof Topic ? new AffixMap<Set<Topic<L>>>("suffix") : known;
+    this.#index.set(prefix, bySuffix);
+    for (const each of known instanceof Topic ? [known, topic] : [topic])
+      bySuffix.obtain(literalSuffix(each.name), () => new Set()).add(each);
   }
 
   #removePattern(topic: Topic<L>): void {
-    const prefix = literalPrefix(topic.name);
-    const suffix = literalSuffix(topic.name);
+    const [prefix, suffix] = [literalPrefix(topic.name), literalSuffix(topic.name)];
     const bySuffix = this.#index.get(prefix)!;
-    const patterns = bySuffix.get(suffix)!;
-    patterns.delete(topic);
-    if (patterns.size === 0) bySuffix.delete(suffix);
-    if (bySuffix.size === 0) this.#index.delete(prefix);
+    if (bySuffix instanceof AffixMap) {
+      const patterns = bySuffix.get(suffix)!;
+      patterns.delete(topic);
+      if (patterns.size === 0) bySuffix.delete(suffix);
+      if (bySuffix.size > 0) return;
+    }
+    this.#index.delete(prefix);
   }
 }
 

@@ -14,6 +14,7 @@
  */
 
 import type { Clock } from "../../base/clock.ts";
+import { countWork } from "../../base/progress.ts";
 import { type SlotHash, slotOfName } from "../../base/slots/slot.ts";
 import type { Topology } from "../../cluster/topology.ts";
 import type { Link } from "../../cluster/transport/transport.ts";
@@ -259,6 +260,7 @@ export class MessageMesh
   onParts(link: Link, parts: readonly Uint8Array[]): void {
     const source = this.#sourceOf(link);
     const visit = (entry: MeshEntry): void => {
+      countWork(1);
       if (source !== undefined) this.#onSourceEntry(source, entry);
       else this.#listeners.onEntry(link, entry);
     };

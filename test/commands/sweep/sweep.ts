@@ -4,6 +4,7 @@ import {
   COMMANDS,
   type CommandSpec,
   FLAG_NOSCRIPT,
+  FLAG_PUBSUB,
 } from "../../../src/execution/table/command-table.ts";
 import { askAll } from "../../support/dkv-cluster.ts";
 import { LIBRARIES } from "../generated/command-forms.ts";
@@ -16,6 +17,8 @@ const REPLY_MS_MAX = 300_000;
 const KEPT_BYTES = 300;
 /** Lua passes no more to a function. */
 const SCRIPT_ARGUMENTS_MAX = 7900;
+/** The confirmations of more exceed a subscriber's client-output-buffer-limit, as in Redis. */
+const CHANNELS_MAX = 600_000;
 const SCRIPT = "redis.call('INCR','writes') return redis.pcall(unpack(ARGV))";
 const LAST_WORD = "the-end";
 const INDEX =
@@ -28,6 +31,11 @@ const ROUTES: Readonly<Record<string, (words: Words) => Words[]>> = {
   "in MULTI": (words) => [["MULTI"], ["INCR", "writes"], words, ["EXEC"]],
   "in a script": (words) => [["EVAL", SCRIPT, "0", ...words]],
 };
+
+const atMost = (scale: Scale, words: number): Scale => ({
+  ...scale,
+  arguments: Math.min(scale.arguments, words),
+});
 
 const isLeftOut = ({ name }: CommandSpec): boolean =>
   Object.values(LEFT_OUT).some(
@@ -107,8 +115,8 @@ export class Sweep {
 
   /** Yields a function for each case and route, which sends it. With `third`, only for one route of each case, in turn. */
   *runsOf(spec: CommandSpec, third?: number): Generator<() => Promise<SweepResult>> {
-    const scale = this.#scale;
-    const inScript = { ...scale, arguments: Math.min(scale.arguments, SCRIPT_ARGUMENTS_MAX) };
+    const scale = atMost(this.#scale, spec.has(FLAG_PUBSUB) ? CHANNELS_MAX : Infinity);
+    const inScript = atMost(scale, SCRIPT_ARGUMENTS_MAX);
     const routes = Object.keys(ROUTES).slice(0, spec.has(FLAG_NOSCRIPT) ? -1 : undefined);
     for (const [at, make] of casesOf(spec).entries()) {
       const chosen =
