@@ -74,8 +74,8 @@ export class WatchedTransport implements Transport {
     this.#transport.flush();
   }
 
-  keepAlive(): void {
-    this.#transport.keepAlive?.();
+  keepAlive(renewedMs?: number): void {
+    this.#transport.keepAlive?.(renewedMs);
   }
 
   stop(): void {
