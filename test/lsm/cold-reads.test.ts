@@ -123,6 +123,17 @@ test.each(["open", "read"])("an ordinary read follows a failed direct %s", async
   await lsm.close();
 });
 
+test("an ordinary read follows a direct one that fails with EIO", async () => {
+  const fileSystem = new MemoryFileSystem();
+  fileSystem.openDirect = (path) => {
+    throw new DiskError("no direct reads here", { path, cause: { code: "EIO" } });
+  };
+  const { lsm, find, loaded } = await missOnce(fileSystem);
+  await loaded;
+  expect(find()).toBe(FindStatus.FOUND);
+  await lsm.close();
+});
+
 test("a lookup waits for a block that the page cache lacks", async () => {
   const fileSystem = new MemoryFileSystem();
   const open = fileSystem.open.bind(fileSystem);

@@ -469,7 +469,7 @@ export class TableReader implements BlockSource, HeldTable {
     try {
       if (direct && (await direct.readAsync(into, offset)) === into.length) return into.length;
     } catch (error) {
-      if (!(error instanceof DiskError)) throw error;
+      if (!(error instanceof DiskError || error instanceof CorruptionError)) throw error;
       this.#hasDirectReads = false;
     }
     // A probe that misses starts the read, so the disk gets more of them at once than there are threads.
