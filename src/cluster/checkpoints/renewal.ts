@@ -24,7 +24,7 @@ const WANTS =
 export interface RenewalOptions {
   readonly clock: Clock;
   readonly logger: Logger;
-  readonly log: Pick<StoreLog, "advanceCheckpoint" | "keepFor" | "standing" | "store">;
+  readonly log: Pick<StoreLog, "advanceCheckpoint" | "isFull" | "keepFor" | "standing" | "store">;
   member(): SetMember | undefined;
   sendWant(to: string): void;
   offer(node: string): void;
@@ -67,6 +67,8 @@ export class Renewal {
   /** Returns true if the tables of this checkpoint should replace this node's. */
   takes({ epoch, last }: CheckpointOffer): boolean {
     const { member, log } = this.#options;
+    // The renewal would queue after work that waits for the room of the staged tables.
+    if (log.isFull) return false;
     return this.#isKeepingLog && epoch === member()?.epoch && last >= log.standing.firstRetained;
   }
 

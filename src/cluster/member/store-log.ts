@@ -151,8 +151,13 @@ export class StoreLog implements ReplicatedLog {
     else this.#listener.events?.onDurable(last);
   }
 
+  /** True while frames or a flush wait for room on the disk. */
+  get isFull(): boolean {
+    return this.#replicated.isDiskFull || this.#lacksRoom;
+  }
+
   abandonIfFull(): boolean {
-    if (!this.#replicated.isDiskFull && !this.#lacksRoom) return false;
+    if (!this.isFull) return false;
     this.#isAbandoned = true;
     this.#replicated.letGo();
     return true;

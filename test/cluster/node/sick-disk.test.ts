@@ -1,5 +1,5 @@
 /** A replica set with disks that hang or return wrong bits, in simulated time. */
-import { describe, expect, test } from "bun:test";
+import { describe, expect, spyOn, test } from "bun:test";
 import { look } from "../../sim/cluster/store-contents.ts";
 import type { Machine } from "../../sim/scale/large-cluster.ts";
 import { partsOf } from "../../support/store-parts.ts";
@@ -181,6 +181,24 @@ describe("corrupt data", () => {
     set.corrupt(set.replicas[0]!);
     set.runFor(3000);
     expect(set.writer.node!.checkpoints.begunCount).toBe(0);
+  });
+
+  test("stays in place if the replica's log waits for the room that the copy has taken", () => {
+    const set = new SickSet();
+    const sick = set.replicas[0]!;
+    const { member, store } = sick.node!;
+    const { disk } = sick.process;
+    const renew = spyOn(member!, "renew").mockReturnValue(false);
+    set.corrupt(sick);
+    set.runUntil("a complete copy", () => renew.mock.calls.length > 0);
+    disk.foreignBytes = disk.freeBytes;
+    store.housekeeping.checkDisk();
+    set.write(1);
+    set.runFor(50);
+    renew.mockRestore();
+    set.runUntil("its end", () => sick.node!.checkpoints.receiving === undefined, 10_000);
+    disk.foreignBytes = 0;
+    set.expectWhole();
   });
 
   test("stays in place if the replica's log has lost the checkpoint's frame, until the next copy", () => {
