@@ -53,6 +53,12 @@ const type = (context: CommandContext): void => {
   reply.simple(findAnyForRead(context) ? valueTypeOf(store.collectionContent).name : "none");
 };
 
+/** Whether the found string has to be copied by a job. The strings of one unit are all in memory at once. */
+const isTooLongToBuffer = ({ store }: CommandContext): boolean => {
+  const { length } = store.strings;
+  return length > store.valueBytesMax || (length > SYNC_BYTES_MAX && store.jobs.mustStage());
+};
+
 /**
  * Copies the value and the expiry from the key at argument 1 to the one at argument `target` in `database`. No key is selected afterwards.
  * REQUIRES: the key at argument 1 exists.
@@ -64,15 +70,10 @@ function* copyKey(context: CommandContext, target: number, database: number): St
   store.findAny();
   const { type, expiry } = found;
   const targetSpace = store.databases.spaceOf(database);
-  // The strings of one transaction would all be in memory at once.
-  const bufferedBytesMax = Math.min(
-    store.valueBytesMax,
-    context.client.transaction === undefined ? Infinity : SYNC_BYTES_MAX,
-  );
   try {
     if (type === RecordType.PACKED) {
       store.copyPacked(keyAt(context, target), targetSpace);
-    } else if (type === RecordType.PAGED || strings.length > bufferedBytesMax) {
+    } else if (type === RecordType.PAGED || isTooLongToBuffer(context)) {
       const plan = copyPlan(found, keyAt(context, 1), keyAt(context, target));
       (yield* jobSteps(context, { ...plan, targetSpace })).save(expiry);
     } else {

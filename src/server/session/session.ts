@@ -51,6 +51,7 @@ export class Session extends SessionCore {
     this.closer = new SessionCloser(this);
     this.memory = new SessionMemory(this);
     this.work.isAway = () => this.hasForwarded;
+    this.work.canForward = () => this.context.server.cluster?.router.canForward(this) === true;
     this.address = endOf(server, socket.remoteAddress, socket.remotePort);
     this.isOnUnixSocket = socket.remoteAddress === undefined;
     this.connectedMs = server.clock.monotonicMs();

@@ -105,13 +105,19 @@ export class Jobs {
     this.#parts = parts;
   }
 
-  /** Returns true if a long job of the open unit runs over several turns. Otherwise one with a target is noted for reconsider(). */
+  /** Returns true if a long job of the open unit runs over several turns. */
   takesTurns(hasTarget: boolean): boolean {
     const { records, store } = this.#parts;
     if (!records.hasWrites && !store.hasWaitedEnough) return true;
     const work = this.#parts.work();
     // A deletion of all keys would hide the parts that were staged before it.
     if (!hasTarget || records.unit.hasDeleted || work.hasStrayed) return false;
+    return this.mustStage();
+  }
+
+  /** Called by work that a job in turns would do with less log or memory. Returns true if an earlier run was too large. */
+  mustStage(): boolean {
+    const work = this.#parts.work();
     work.couldStage = true;
     return work.overflowSequence !== 0 && work.next < STAGED_JOBS_MAX;
   }
@@ -149,8 +155,9 @@ export class Jobs {
       yield* readString(job, key, range, (bytes) => writer.write(bytes, 0, bytes.length));
       return writer.pieces;
     }
+    const { canForward } = this.#parts.work();
     const name = () => `${range.from} ${range.to} ${key.toString("latin1")}`;
-    return this.run({ sources: [key], size: LONG_ELEMENTS, steps }, { name });
+    return this.run({ sources: [key], size: LONG_ELEMENTS, steps }, { name, canForward });
   }
 
   /** As run(). A job that runs within the open unit yields after each of its steps, so a held unit can pause there. */

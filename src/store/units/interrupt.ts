@@ -107,6 +107,8 @@ export class UnitWork implements MemoryHolder {
   kind: HolderKind = "client";
   wasSpilled = false;
   isAway: MemoryHolder["isAway"] = undefined;
+  /** Whether the writer can run the unit instead of this replica. */
+  canForward = (): boolean => false;
   /** The part of heldBytes that an open transaction takes. */
   queuedBytes = 0;
   /** The memory that the commands of an open transaction had before they were spilled. */

@@ -65,14 +65,14 @@ function beforeWork(kinds: RegExp, change: (count: number) => Promise<void> | un
 describe("a script that runs again", () => {
   test("counts the bits of its own range", async () => {
     await write("last", "7");
-    using _ = beforeWork(/^fold/, () => write("last", "3"));
+    using _ = beforeWork(/^job/, () => write("last", "3"));
     const count = "redis.call('bitcount','a',0,16000000+redis.call('get','last'),'bit')";
     expect(await run(`return ${count}`)).toBe(16_000_004);
   });
 
   test("stores the result of its own operation", async () => {
     await write("operation", "and");
-    using _ = beforeWork(/^fold/, () => write("operation", "xor"));
+    using _ = beforeWork(/^job/, () => write("operation", "xor"));
     await run("redis.call('bitop',redis.call('get','operation'),'c','a','b')");
     expect(await ask("GETRANGE", "c", "-1", "-1")).toBe("\xf0");
   });
@@ -124,31 +124,33 @@ describe("a script that runs again", () => {
 describe("a command whose value grows between two runs", () => {
   test("BITOP has the length of the new value", async () => {
     await append("a", "1");
-    using _ = beforeWork(/^fold/, (count) => (count === 1 ? append("a", "23") : undefined));
+    using _ = beforeWork(/^job/, (count) => (count === 1 ? append("a", "23") : undefined));
     expect(await ask("BITOP", "AND", "c", "a", "b")).toBe(2 * MIB + 3);
     expect(await ask("STRLEN", "c")).toBe(2 * MIB + 3);
   });
 
   test("GET ends if that never stops, and holds memory for one copy", async () => {
     const used = new Set<number>();
-    using _ = beforeWork(/^pieces/, () => {
+    using _ = beforeWork(/^job/, () => {
       used.add(Math.floor(store.account.heldBytes / MIB));
-      return append("a", "more");
+      // The second attempt holds the key, so its write waits.
+      void append("a", "more");
+      return undefined;
     });
-    expect(await ask("GET", "a")).toBe("-TRYAGAIN other clients keep changing this large value");
+    expect(`${await ask("GET", "a")}`.slice(2 * MIB - 1)).toMatch(/^\xff(more)+$/);
     expect(used).toEqual(new Set([2]));
   });
 });
 
 test("a command of a transaction keeps its result when an earlier one asks for new work", async () => {
-  let folds = 0;
-  using _ = beforeWork(/^fold/, (count) => {
-    folds = count;
+  let jobs = 0;
+  using _ = beforeWork(/^job/, (count) => {
+    jobs = count;
     return count === 2 ? append("a", "\x01") : undefined;
   });
   for (const words of [["MULTI"], ["BITCOUNT", "a"], ["BITCOUNT", "b"]]) await ask(...words);
   expect(await ask("EXEC")).toEqual([16 * MIB + 1, 8 * MIB]);
-  expect(folds).toBe(3);
+  expect(jobs).toBe(3);
 });
 
 test("a script sees its own keys in a slot, whatever number it asks for", async () => {
