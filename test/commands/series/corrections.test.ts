@@ -115,6 +115,31 @@ describe("a late sample", () => {
     expect(await text("TS.GET s:avg")).toBe("0,1");
   });
 
+  test.each([
+    ["has lost no sample", "TS.MADD s 5000 1 s 5100 1"],
+    ["has lost later samples", "TS.MADD s 3000 1 s 5100 1"],
+  ])(
+    "is aggregated and can be deleted before the results of an import that %s",
+    async (_, line) => {
+      const names = ["sum", "avg", "min"];
+      await create("s", 1000, 100, names);
+      await create("all", 0, 100, names);
+      await toBoth(line);
+      await ask(RESTORE, "TS.ALTER s RETENTION 0");
+      await toBoth("TS.MADD s 110 5 s 120 2; TS.ADD s 130 8; TS.ADD s 2999 4");
+      expect(await resultsOf("s", names)).toEqual(await resultsOf("all", names));
+      await toBoth("TS.DEL s 120 120");
+      expect(await resultsOf("s", names)).toEqual(await resultsOf("all", names));
+    },
+  );
+
+  test("is aggregated and can be deleted if the rule is younger than a longer retention", async () => {
+    await ask("TS.CREATE s RETENTION 10", manySamples("s", 500), "TS.ALTER s RETENTION 0");
+    await ask("TS.CREATE d; TS.CREATERULE s d AGGREGATION sum 200; TS.ADD s 7 5");
+    expect(await ask("TS.DEL s 495 495")).toBe(1);
+    expect(await text("TS.RANGE d - + LATEST")).toBe("0,5,400,10");
+  });
+
   test("is added to an open bucket that is too long to keep its samples", async () => {
     const names = NAMES.filter((name) => name !== "twa");
     await create("s", 10, FAR, names);

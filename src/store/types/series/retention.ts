@@ -70,6 +70,14 @@ export class SeriesRetention {
       root.lostEnd = from <= root.lostFrom ? 0 : Math.min(root.lostEnd, from);
   }
 
+  /** Forgets the samples that were dropped before `time`. REQUIRES: no result of a rule has them. */
+  forgetLossBefore(time: number): void {
+    const root = this.#root;
+    this.#settleLoss();
+    if (time >= root.lostEnd) root.lostEnd = 0;
+    else root.lostFrom = Math.max(root.lostFrom, time);
+  }
+
   /** Returns true if the stored samples are enough to compute the bucket that begins at `start`. */
   isWhole({ aggregation, duration }: Bucket, start: number): boolean {
     this.#settleLoss();

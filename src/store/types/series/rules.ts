@@ -61,6 +61,16 @@ export class SeriesRules {
     return this.#series.at(source).root.destinations.indexOf(this.#key);
   }
 
+  /** Returns the start of the oldest bucket that is open or has a result; Infinity without rules. */
+  firstResultTime(): number {
+    const { lastTime } = this.open().root;
+    const starts = this.linkedShape().rules.map((rule) => {
+      const first = this.#series.at(rule.destination).neighbour(-1, 1);
+      return new Bucket(rule).startOf(Math.min(lastTime, first?.time ?? Infinity));
+    });
+    return Math.min(...starts);
+  }
+
   /** Returns the shape with the links that hold. */
   linkedShape(): SeriesShape {
     const { shape } = this.open().root;
