@@ -199,7 +199,7 @@ export class Jobs {
       if (last.outcome instanceof CommandError) throw last.outcome;
       return last.outcome!.value;
     }
-    if (store.replica !== undefined && caller.canForward?.() === true) throw INPUT_CHANGES;
+    if (caller.canForward?.() === true) throw INPUT_CHANGES;
     return yield* this.#runInUnit(plan, last!.job.reservedBytes);
   }
 
