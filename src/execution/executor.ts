@@ -27,7 +27,7 @@ const noted = (client: RunningClient, error: unknown): unknown => {
     error instanceof CorruptionError ||
     (context.store.isInterrupt(error) && error !== PREPARING);
   if (!isRoutine) work.source ??= sourceOf(context);
-  return context.store.jobs.reconsider(error);
+  return error instanceof Refusal ? context.store.jobs.reconsider(error) : error;
 };
 
 export class Executor {
