@@ -133,6 +133,16 @@ describe("a late sample", () => {
     },
   );
 
+  test("fills a gap between the results of samples that are lost", async () => {
+    const names = ["sum", "count", "min", "max"];
+    await create("s", 1000, 100, names);
+    await create("all", 0, 100, names);
+    await toBoth("TS.MADD s 100 1 s 900 1 s 5100 1");
+    await ask(RESTORE, "TS.ALTER s RETENTION 0");
+    await toBoth("TS.ADD s 510 5; TS.ADD s 520 2");
+    expect(await resultsOf("s", names)).toEqual(await resultsOf("all", names));
+  });
+
   test("is aggregated and can be deleted if the rule is younger than a longer retention", async () => {
     await ask("TS.CREATE s RETENTION 10", manySamples("s", 500), "TS.ALTER s RETENTION 0");
     await ask("TS.CREATE d; TS.CREATERULE s d AGGREGATION sum 200; TS.ADD s 7 5");

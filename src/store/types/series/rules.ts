@@ -111,9 +111,13 @@ export class SeriesRules {
   #resultOf({ time, value, amends }: RuleOutput): number | undefined {
     if (amends === undefined) return value;
     const result = this.#series.samples.valueAt(time);
-    if (result === undefined || !amends.grid.tryResume(result)) return result;
-    amends.grid.amend(amends.old, value);
-    return amends.grid.value;
+    const { grid, old } = amends;
+    if (!grid.tryResume(result ?? 0)) return result;
+    if (result === undefined) {
+      grid.forget();
+      grid.add(time, value);
+    } else grid.amend(old, value);
+    return grid.count > 0 ? grid.value : undefined;
   }
 
   /** Sets or removes one result. Returns true if the destination has changed, as #clear() does. */
