@@ -77,12 +77,13 @@ wrap(Statistics.prototype, "endCall", (call) => {
 
 for (const name of Object.keys(COMMAND_HANDLERS))
   wrap(COMMAND_HANDLERS, name, (call, _, [context]) => {
-    call();
+    const steps = call();
     if (order[0] === "handler" && order[1] === name) fail();
-    if (name !== "echo") return;
+    if (name !== "echo") return steps;
     order = (context as CommandContext).request.latin1(1).split(":");
     callsLeft = Number(order[1] ?? 0);
     if (order[0] === "poison" || order[0] === "cure") poisoned = order[1];
     // A command would not look up the pages that the last ones have used.
     if (order[0] === "poison" && memtable !== undefined) memtable.partsStamp++;
+    return undefined;
   });
