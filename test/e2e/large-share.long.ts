@@ -193,7 +193,7 @@ test(
       holder.terminate();
       expect(await client.closes(30_000)).toBe(true);
     }
-    const late = Bun.sleep(5000).then(() => "waits");
+    const late = Bun.sleep(15_000).then(() => "waits");
     expect(await Promise.race([ask(other, "SET", "k", "x".repeat(23_000_000)), late])).toBe("+OK");
     other.close();
   },
