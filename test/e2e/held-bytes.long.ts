@@ -230,6 +230,8 @@ test(
     const value = "x".repeat(10_000_000);
     for (const key of ["a", "b"]) expect(await ask(setting, "SET", key, value)).toBe("+OK");
     expect(await ask(setting, "SET", "bits", "x".repeat(2_000_000))).toBe("+OK");
+    // The tables of LCS take turns for memory, which exceeds the default on a busy machine.
+    expect(await ask(setting, "CONFIG", "SET", "memory-wait-timeout", "200")).toBe("+OK");
     const line = "abcdefghijk".repeat(860);
     for (const key of ["c", "d"]) expect(await ask(setting, "SET", key, line)).toBe("+OK");
     const commands: [count: number, words: string[], reply: string][] = [
