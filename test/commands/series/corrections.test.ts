@@ -171,7 +171,8 @@ describe("a late sample", () => {
     await create("all", 0, 9000);
     await toBoth(manySamples("s", 5000, 2));
     const late = times(300, (at) => `${at % 2 ? "s" : "all"} ${8001 - 2 * at} 2`);
-    expect(await samplesRead(`TS.MADD ${late.join(" ")}`)).toBeWithin(9000, 20_000);
+    // The unit may run several times. A read for each rule would make over 130,000.
+    expect(await samplesRead(`TS.MADD ${late.join(" ")}`)).toBeWithin(9000, 50_000);
     expect(await text("TS.GET s:sum")).toBe("0,4800");
   });
 });
