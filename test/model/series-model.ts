@@ -20,9 +20,14 @@ export async function askSeries(
   protocol = 2,
 ): Promise<ReplyValue[]> {
   const connection = await RawConnection.open(port);
-  // A node forwards the commands of a client that has said HELLO.
-  const requests = [["HELLO", `${protocol}`], ...exchanges.map(([words]) => words.map(String))];
-  return (await askEach(connection, requests).finally(() => connection.close())).slice(1);
+  // A node forwards the commands of a client that has named its library.
+  const greeting = [
+    ["HELLO", `${protocol}`],
+    ["CLIENT", "SETINFO", "LIB-NAME", "series-model"],
+  ];
+  const requests = [...greeting, ...exchanges.map(([words]) => words.map(String))];
+  const replies = await askEach(connection, requests).finally(() => connection.close());
+  return replies.slice(greeting.length);
 }
 
 /** Describes the first wrong reply. */
