@@ -80,15 +80,9 @@ function alter(context: CommandContext): Steps | undefined {
 
 function changeSettings(context: CommandContext): void {
   const settings = settingsAt(context.request, 2);
-  const { shape, isCompressed } = existingSeries(context, 1).root;
-  const changed = fitting({ ...shape, ...settings, isCompressed });
-  const rules = rulesAt(context, 1);
-  // A longer retention admits a backfill, whose buckets need results.
-  const isLonger = (changed.retention || Infinity) > (shape.retention || Infinity);
-  const resultsFrom = isLonger ? rules.firstResultTime() : 0;
-  const series = rules.open();
-  series.reshape(changed);
-  series.retention.forgetLossBefore(resultsFrom);
+  const series = existingSeries(context, 1);
+  const { shape, isCompressed } = series.root;
+  series.reshape(fitting({ ...shape, ...settings, isCompressed }));
   series.save();
 }
 

@@ -38,8 +38,15 @@ const BEYOND_RETENTION = seriesError(
   "When a series has compactions, deleting samples or compaction buckets beyond the series retention period is not possible",
 );
 
-/** The times of the late samples of TS.MADD, by key. `index` is an argument with that key. */
-type LateSamples = Map<string, { readonly index: number; readonly times: number[] }>;
+/** The late samples of one key in TS.MADD. */
+interface LateOfKey {
+  /** An argument with that key. */
+  readonly index: number;
+  readonly times: number[];
+  readonly formerValues: Map<number, number | undefined>;
+}
+
+type LateSamples = Map<string, LateOfKey>;
 
 const valid = (answer: SampleAnswer): number => {
   if (typeof answer === "number") return answer;
@@ -84,8 +91,10 @@ const addOne = (
   const outcome = series.add(time, value, policy);
   const answer = valid(answerOf(context, outcome, time));
   if (isChange(outcome)) save(context, 1);
-  if (outcome === "late")
-    return repairThenReply(context, rulesAt(context, 1).repair([time]), answer);
+  if (outcome === "late") {
+    const formerValues = new Map([[time, series.replaced]]);
+    return repairThenReply(context, rulesAt(context, 1).repair([time], formerValues), answer);
+  }
   context.reply.integer(answer);
   return undefined;
 };
@@ -154,20 +163,23 @@ const addOfKey = (
   const { request } = context;
   const series = selectSeries(context, first);
   const end = Math.min(request.count, first + STEP_SAMPLES * SAMPLE_WORDS);
-  let times = late.size === 0 ? undefined : late.get(request.latin1(first))?.times;
+  let own = late.size === 0 ? undefined : late.get(request.latin1(first));
   let isChanged = false;
   series.tryOpen();
   if (series.dependsOnSource) rulesAt(context, first).openForAdd();
-  series.awaitsRepair = times !== undefined;
+  series.awaitsRepair = own !== undefined;
   for (let at = first; at < end && isSameKey(context, first, at); at += SAMPLE_WORDS) {
     const outcome = addAt(context, at, answers);
     isChanged ||= isChange(outcome);
     if (outcome !== "late") continue;
-    if (times === undefined) {
-      times = [];
-      late.set(request.latin1(first), { index: first, times });
+    if (own === undefined) {
+      own = { index: first, times: [], formerValues: new Map() };
+      late.set(request.latin1(first), own);
     }
-    times.push(answers.at(-1) as number);
+    const time = answers.at(-1) as number;
+    if (own.formerValues.has(time)) continue;
+    own.times.push(time);
+    own.formerValues.set(time, series.replaced);
   }
   if (isChanged) save(context, first);
 };
@@ -188,8 +200,11 @@ function* addMany(context: CommandContext): Steps {
     stepEnd = answers.length + STEP_SAMPLES;
     yield;
   }
-  for (const { index, times } of late.values())
-    yield* rulesAt(context, index).repair(yield* sortedInSteps(times, (time) => time));
+  for (const { index, times, formerValues } of late.values())
+    yield* rulesAt(context, index).repair(
+      yield* sortedInSteps(times, (time) => time),
+      formerValues,
+    );
   const { reply } = context;
   reply.array(answers.length);
   for (const answer of answers)
@@ -201,13 +216,10 @@ const remove = (context: CommandContext): Steps | undefined => {
   const { from, to } = boundsAt(context.request, 2);
   existingSeries(context, 1);
   const rules = rulesAt(context, 1);
-  if (!rules.canRemove(from, to, !context.client.isFeed)) throw BEYOND_RETENTION;
-  const series = existingSeries(context, 1);
-  const { lastTime } = series.root;
-  const count = series.remove(from, to);
+  if (!rules.canRemove(from)) throw BEYOND_RETENTION;
+  const count = existingSeries(context, 1).samples.countBetween(from, to);
   if (count === 0) return void context.reply.integer(0);
-  series.save();
-  return repairThenReply(context, rules.repairRemoval(from, to, lastTime), count);
+  return repairThenReply(context, rules.remove(from, to), count);
 };
 
 export const SERIES_WRITE_HANDLERS: Handlers = {

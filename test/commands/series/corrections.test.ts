@@ -4,7 +4,7 @@ import { Aggregation } from "../../../src/base/record/series-shape.ts";
 import { StoredSamples } from "../../../src/store/types/series/stored-samples.ts";
 import { manySamples, times, useSeriesNode } from "./series-node.ts";
 
-const { ask } = useSeriesNode();
+const { ask, node } = useSeriesNode();
 const NAMES = Object.keys(Aggregation);
 const FAR = 1e15;
 const RESTORE = "EVAL redis.call('RESTORE',KEYS[1],0,redis.call('DUMP',KEYS[1]),'REPLACE') 1 s";
@@ -29,10 +29,30 @@ const resultsOf = (key: string, names = NAMES) =>
 const toBoth = (...lines: string[]) =>
   ask(...lines, ...lines.map((line) => line.replaceAll(" s ", " all ")));
 
-/** Returns the number of samples that the lines read. A command that takes long runs twice. */
+/** Sends each line to both series, and compares their results after it. */
+async function expectSame(names: string[], ...lines: string[]): Promise<void> {
+  for (const line of lines) {
+    expect(`${await toBoth(line)}`).not.toContain("ERR");
+    const shown = async (key: string) =>
+      ((await resultsOf(key, names)) as unknown[]).map((each, at) => `${names[at]} ${each}`);
+    expect(await shown("s"), line).toEqual(await shown("all"));
+  }
+}
+
+/** Returns the number of samples that the lines read. A unit that is taken back, as after 20 ms, does not count. */
 async function samplesRead(...lines: string[]): Promise<number> {
   const { readStored } = StoredSamples.prototype;
-  let count = 0;
+  const { store } = node.server.context;
+  const [beginUnit, abortUnit] = [store.beginUnit.bind(store), store.abortUnit.bind(store)];
+  let [count, countBefore] = [0, 0];
+  using _begin = spyOn(store, "beginUnit").mockImplementation((...parts) => {
+    countBefore = count;
+    beginUnit(...parts);
+  });
+  using _abort = spyOn(store, "abortUnit").mockImplementation((reason) => {
+    count = countBefore;
+    abortUnit(reason);
+  });
   using _ = spyOn(StoredSamples.prototype, "readStored").mockImplementation(function (
     this: StoredSamples,
     ...parts
@@ -70,11 +90,11 @@ describe("TS.DEL", () => {
     expect(await text("TS.ADD s 600 1; TS.RANGE s:avg - +")).toBe("0,1,10,2,490,3");
   });
 
-  test("cuts no bucket that has lost samples, and opens one again with its result", async () => {
+  test("opens a bucket that has lost samples again with its result", async () => {
     await create("s", 10, 1000, ["sum"]);
     await ask(manySamples("s", 500), "TS.ALTER s RETENTION 0; TS.ADD s 5000 1; TS.DEL s 5000 +");
-    expect(await ask("TS.DEL s 495 495")).toContain("beyond the series retention");
     expect(await text("TS.GET s:sum LATEST")).toBe("0,500");
+    expect(await text("TS.DEL s 495 495; TS.GET s:sum LATEST")).toBe("0,499");
     expect(await text("TS.DEL s - +; TS.MADD s 1 1 s 2 2; TS.DEL s 1 1; TS.GET s:sum LATEST")).toBe(
       "0,2",
     );
@@ -171,10 +191,94 @@ describe("a late sample", () => {
     await create("all", 0, 9000);
     await toBoth(manySamples("s", 5000, 2));
     const late = times(300, (at) => `${at % 2 ? "s" : "all"} ${8001 - 2 * at} 2`);
-    // The unit may run several times. A read for each rule would make over 130,000.
-    expect(await samplesRead(`TS.MADD ${late.join(" ")}`)).toBeWithin(9000, 50_000);
+    // Each series reads its bucket, and the sample after it for `twa`.
+    expect(await samplesRead(`TS.MADD ${late.join(" ")}`)).toBe(2 * (4500 + 150 + 1));
     expect(await text("TS.GET s:sum")).toBe("0,4800");
   });
+});
+
+describe.each([
+  ["a longer retention", "TS.ALTER s RETENTION 0"],
+  ["an import and a longer retention", `${RESTORE}; TS.ALTER s RETENTION 0`],
+])("after %s", (_, lengthen) => {
+  /** Ten samples in each 100 ms up to 990, with none from 300 to 590. */
+  const history = times(100, (at) => `s ${10 * at} ${((at * at) % 101) - 60}`).toSpliced(30, 30);
+  const load = `TS.MADD ${history.join(" ")}`;
+
+  /** The samples before 840 are lost. */
+  async function lose(duration: number, names = NAMES) {
+    await create("s", 150, duration, names);
+    await create("all", 0, duration, names);
+    await toBoth(load);
+    await ask(lengthen);
+  }
+
+  test.each([100, 5000])("buckets of %d ms count a reloaded sample once", async (duration) => {
+    await lose(duration);
+    await expectSame(NAMES, ...history.slice(0, 5).map((each) => `TS.ADD ${each}`), load);
+    await expectSame(NAMES, "TS.MADD s 15 -7 s 20 -99", "TS.DEL s 20 30", "TS.ADD s 855 3");
+    await expectSame(NAMES, "TS.DEL s 150 +");
+  });
+
+  test("empty buckets between lost ones take late samples and deletions", async () => {
+    await lose(100);
+    // The line of `twa` begins and ends at these.
+    await ask(`TS.MADD ${history[29]} ${history[30]}`);
+    await expectSame(
+      NAMES,
+      "TS.ADD s 410 5",
+      "TS.ADD s 450 -2",
+      "TS.MADD s 430 9 s 430 -8 s 410 1 s 440 nan s 390 4 s 510 6",
+      "TS.DEL s 430 440",
+    );
+  });
+
+  test("a reload with other values replaces the results that were deleted", async () => {
+    await lose(100);
+    await ask(...NAMES.map((name) => `TS.DEL s:${name} 0 99`));
+    await toBoth("TS.DEL s 0 99");
+    await ask(`TS.ADD ${history[10]}`);
+    await expectSame(NAMES, "TS.ADD s 10 -3", "TS.ADD s 20 -4");
+  });
+
+  test("a sample at a lost time leaves the results, unless it is a new extreme", async () => {
+    await lose(100);
+    const before = await resultsOf("s");
+    for (const line of ["TS.ADD s 115 -5", "TS.ADD s 115 -6", "TS.DEL s 115 115"]) {
+      await ask(line);
+      expect(await resultsOf("s")).toEqual(before);
+    }
+    await expectSame(["min", "max", "range"], "TS.MADD s 115 500 s 116 -500");
+  });
+
+  test("a reload with more samples raises sums and counts", async () => {
+    await create("s", 10, 100);
+    await create("all", 0, 100);
+    await toBoth(manySamples("s", 100, 2));
+    await ask(lengthen);
+    await expectSame(NAMES, manySamples("s", 200));
+  });
+
+  test.each([
+    [100, ["sum", "count", "countall", "first", "last"]],
+    [5000, ["sum", "count", "countall", "first", "last", "avg"]],
+  ])("TS.DEL takes its samples out of a bucket of %d ms", async (duration, names) => {
+    await lose(duration, names);
+    await expectSame(names, "TS.DEL s 850 860", "TS.DEL s 990 +", "TS.DEL s 890 +");
+    await expectSame(names, "TS.ADD s 895 2", "TS.ADD s 9000 1");
+  });
+});
+
+test.each([
+  ["is empty", 100, "s 5100 1"],
+  ["has lost no sample", 100, "s 4160 3 s 4170 8 s 5100 1"],
+  ["is open, and has lost no sample", 9000, "s 4160 3 s 4170 8 s 5100 1"],
+])("an import's oldest bucket takes late samples if it %s", async (_, duration, samples) => {
+  await create("s", 950, duration);
+  await create("all", 0, duration);
+  await toBoth(`TS.MADD ${samples}`);
+  await ask(RESTORE);
+  await expectSame(NAMES, "TS.ADD s 4155 4", "TS.ADD s 4170 2", "TS.ADD s 4180 -1");
 });
 
 test("only the first change of a newest sample reads a bucket", async () => {

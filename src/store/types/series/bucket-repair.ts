@@ -17,8 +17,8 @@ const beside = new Samples();
 export interface RepairOrder {
   /** Ascending. */
   readonly times: readonly number[];
-  /** Whether the open buckets are computed even if they are not whole. Other such buckets are left out. */
-  readonly needsOpen: boolean;
+  /** Returns false for a bucket that has to be left out. It opens no other series. */
+  includes(series: Series, rule: number, bucket: Bucket): boolean;
   open(): Series;
   /** Called with each closed bucket. An empty one has no value. */
   write(rule: number, time: number, value: number | undefined): void;
@@ -69,18 +69,14 @@ export class BucketRepair {
 
   /** Opens the next bucket that has a time from `from` on. */
   #advance(pass: RulePass, from: number): void {
-    const { times, open, needsOpen } = this.#order;
+    const { times, open, includes } = this.#order;
     const { bucket } = pass;
     while (pass.at < times.length && times[pass.at]! < from) pass.at++;
     if (pass.at === times.length) return;
     const series = open();
     for (; pass.at < times.length; pass.at++) {
       bucket.open(bucket.startOf(times[pass.at]!));
-      if (
-        series.retention.isWhole(bucket, bucket.start) ||
-        (needsOpen && bucket.end > this.#newest.time)
-      )
-        break;
+      if (includes(series, pass.rule, bucket)) break;
     }
     if (bucket.isWeighted) followEarlier(series, bucket);
   }

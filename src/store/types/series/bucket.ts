@@ -71,7 +71,21 @@ export class Bucket implements BucketState {
     return this.aggregation === Aggregation.count || this.aggregation >= Aggregation.countnan;
   }
 
-  get #hasExtremes(): boolean {
+  get isTotal(): boolean {
+    return this.aggregation === Aggregation.sum || this.#isCount;
+  }
+
+  /** True if the result is divided by the number of samples, or by their time. */
+  get isMean(): boolean {
+    return this.aggregation === Aggregation.avg || this.hasDetails;
+  }
+
+  get #dependsOnOrder(): boolean {
+    const { aggregation } = this;
+    return this.isWeighted || aggregation === Aggregation.first || aggregation === Aggregation.last;
+  }
+
+  get hasExtremes(): boolean {
     return this.aggregation <= Aggregation.max || this.aggregation === Aggregation.range;
   }
 
@@ -165,7 +179,7 @@ export class Bucket implements BucketState {
     if (isFirst) this.#begin(time, value);
     if (aggregation === Aggregation.sum) this.main += value;
     else if (aggregation === Aggregation.avg) this.#addToMean(value);
-    else if (this.#hasExtremes) {
+    else if (this.hasExtremes) {
       if (isFirst || value < this.main) this.main = value;
       if (isFirst || value > this.second) this.second = value;
     } else if (aggregation === Aggregation.twa) {
@@ -184,29 +198,32 @@ export class Bucket implements BucketState {
     this.#spread += distance * (value - this.#origin - this.#mean);
   }
 
-  /** Takes in a late sample without the others. `first`, `last` and `twa` stay as they are, and so does an extreme that is replaced. */
-  amend(old: number | undefined, value: number): void {
-    const { aggregation } = this;
-    if (this.isWeighted || aggregation === Aggregation.first || aggregation === Aggregation.last)
-      return;
+  /** Takes in a late sample without the others. Returns false if the result needs them: for `first`, `last`, `twa` and a replaced extreme. */
+  amend(old: number | undefined, value: number): boolean {
+    if (this.#dependsOnOrder) return false;
     this.add(0, value);
-    if (old === undefined || !this.#takes(old) || this.#hasExtremes || this.count === 0) return;
+    if (old === undefined || (this.hasExtremes && old === value)) return true;
+    this.subtract(old);
+    return !this.hasExtremes || (old !== this.main && old !== this.second);
+  }
+
+  /** Takes a sample out of a total, an average or a deviation. Other results stay. */
+  subtract(old: number): void {
+    if (this.#dependsOnOrder || this.hasExtremes || !this.#takes(old) || this.count === 0) return;
     // An imported sum does not know its count.
-    if (aggregation !== Aggregation.sum) this.count--;
+    if (this.aggregation !== Aggregation.sum) this.count--;
     if (this.#isDeviation) this.#addToDeviation(old, -1);
     else this.main -= this.second === 0 ? old : (old - this.main) / this.count;
   }
 
   /** Continues from a result. Returns false, and changes nothing, if a result tells too little for that. */
   tryResume(result: number): boolean {
-    const { aggregation } = this;
-    if (this.hasDetails || aggregation === Aggregation.avg || aggregation === Aggregation.range)
-      return false;
+    if (this.isMean || this.aggregation === Aggregation.range) return false;
     // A client may have written any value to the destination.
     if (this.#isCount && !(Number.isSafeInteger(result) && result >= 0)) return false;
     this.count = this.#isCount ? result : 1;
     this.main = result;
-    this.second = this.#hasExtremes ? result : 0;
+    this.second = this.hasExtremes ? result : 0;
     return true;
   }
 
@@ -214,7 +231,7 @@ export class Bucket implements BucketState {
   merge(other: Bucket): void {
     const share = other.count / (this.count + other.count);
     const hasSums = this.second + other.second === 0 && Number.isFinite(this.main + other.main);
-    if (this.#hasExtremes) {
+    if (this.hasExtremes) {
       this.main = Math.min(this.main, other.main);
       this.second = Math.max(this.second, other.second);
     } else if (this.aggregation === Aggregation.avg && !hasSums) {
@@ -269,7 +286,7 @@ export class Bucket implements BucketState {
   /** Returns the result of an empty bucket with these edges, between the last sample and the given one. */
   valueOfGap(from: number, to: number, time: number, value: number): number {
     const { aggregation } = this;
-    if (aggregation === Aggregation.sum || this.#isCount) return 0;
+    if (this.isTotal) return 0;
     if (aggregation === Aggregation.last) return this.main;
     if (!this.isWeighted || this.lastTime < 0) return Number.NaN;
     return (this.#heightAt(from, time, value) + this.#heightAt(to, time, value)) / 2;

@@ -4,7 +4,7 @@
  * - those that only the newest 64 samples hide, so that TS.DEL can take back a timestamp that is far ahead;
  * - the rest of each bucket that a late sample can still reach, and the sample before it, so that a rule can compute it again.
  *
- * A bucket may lack samples all the same: after an import, after a change of the retention, or if it is very long.
+ * A bucket may lack samples all the same: after an import, after a change of the retention, or if it is very long (partial-buckets.ts).
  */
 import { Aggregation, SAMPLE_TIME_MAX } from "../../../base/record/series-shape.ts";
 import { Bucket } from "./bucket.ts";
@@ -70,12 +70,35 @@ export class SeriesRetention {
       root.lostEnd = from <= root.lostFrom ? 0 : Math.min(root.lostEnd, from);
   }
 
-  /** Forgets the samples that were dropped before `time`. REQUIRES: no result of a rule has them. */
-  forgetLossBefore(time: number): void {
+  /** Forgets the dropped samples outside of [from, end), and returns true if there may be any. REQUIRES: no result of a rule has them. */
+  narrowLoss(from: number, end: number): boolean {
     const root = this.#root;
     this.#settleLoss();
-    if (time >= root.lostEnd) root.lostEnd = 0;
-    else root.lostFrom = Math.max(root.lostFrom, time);
+    if (from <= root.lostFrom && end >= root.lostEnd) return false;
+    root.lostFrom = Math.max(root.lostFrom, from);
+    root.lostEnd = Math.min(root.lostEnd, end);
+    if (root.lostFrom >= root.lostEnd) root.lostFrom = root.lostEnd = 0;
+    return true;
+  }
+
+  /** No sample of this time or a later one has been dropped. */
+  get lostEnd(): number {
+    this.#settleLoss();
+    return this.#root.lostEnd;
+  }
+
+  /** Returns true if a sample of this time may have been dropped. */
+  isLost(time: number): boolean {
+    return time < this.lostEnd && time >= this.#root.lostFrom;
+  }
+
+  /** Returns true if no rule lacks a sample in the bucket of `time`, or in a later one. */
+  isWholeFrom(time: number): boolean {
+    const root = this.#root;
+    this.#settleLoss();
+    for (let rule = 0; rule < root.ruleCount; rule++)
+      if (Math.max(0, root.readRule(rule, grid).startOf(time)) < root.lostEnd) return false;
+    return true;
   }
 
   /** Returns true if the stored samples are enough to compute the bucket that begins at `start`. */

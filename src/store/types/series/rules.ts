@@ -12,8 +12,12 @@ import { Refusal } from "../../../base/reply-errors.ts";
 import { type SlotHash, slotOf } from "../../../base/slots/slot.ts";
 import type { Steps } from "../../jobs/job.ts";
 import { Bucket } from "./bucket.ts";
-import { BucketRepair } from "./bucket-repair.ts";
+import { BucketRepair, type RepairOrder } from "./bucket-repair.ts";
+import { type FormerValues, PartialBuckets } from "./partial-buckets.ts";
+import { Samples } from "./runs.ts";
 import type { RuleOutput, Sample, Series } from "./series.ts";
+
+const found = new Samples();
 
 export class SeriesRules {
   readonly #series: Series;
@@ -61,16 +65,6 @@ export class SeriesRules {
     return this.#series.at(source).root.destinations.indexOf(this.#key);
   }
 
-  /** Returns the start of the oldest bucket that is open or has a result; Infinity without rules. */
-  firstResultTime(): number {
-    const { lastTime } = this.open().root;
-    const starts = this.linkedShape().rules.map((rule) => {
-      const first = this.#series.at(rule.destination).neighbour(-1, 1);
-      return new Bucket(rule).startOf(Math.min(lastTime, first?.time ?? Infinity));
-    });
-    return Math.min(...starts);
-  }
-
   /** Returns the shape with the links that hold. */
   linkedShape(): SeriesShape {
     const { shape } = this.open().root;
@@ -107,16 +101,13 @@ export class SeriesRules {
     return distantCount;
   }
 
-  /** REQUIRES: the destination is open, as for #put() and #clear(). */
+  /** REQUIRES: the destination is open, as for #put(), #clear() and #reopen(). */
   #resultOf({ time, value, amends }: RuleOutput): number | undefined {
     if (amends === undefined) return value;
     const result = this.#series.samples.valueAt(time);
     const { grid, old } = amends;
-    if (!grid.tryResume(result ?? 0)) return result;
-    if (result === undefined) {
-      grid.forget();
-      grid.add(time, value);
-    } else grid.amend(old, value);
+    if (result === undefined || !grid.tryResume(result)) return result;
+    grid.amend(old, value);
     return grid.count > 0 ? grid.value : undefined;
   }
 
@@ -140,49 +131,89 @@ export class SeriesRules {
     if (this.#clear(from, to)) this.#series.save();
   }
 
+  /** Returns access to the closed buckets of the rules. */
+  #results() {
+    const { destinations } = this.open().root;
+    const opens = (rule: number) => this.#openDestination(destinations[rule]!);
+    return {
+      open: () => this.open(),
+      read: (rule: number, time: number) =>
+        opens(rule) ? this.#series.samples.valueAt(time) : undefined,
+      write: (rule: number, time: number, value: number | undefined): void => {
+        if (opens(rule) && this.#put(time, value)) this.#series.save();
+      },
+    };
+  }
+
+  /** Forgets the lost samples before the first result that may have any, and after the last one. */
+  #narrowLoss(): void {
+    const { root, samples, retention } = this.open();
+    const { lostEnd } = retention;
+    let [from, end] = [lostEnd, 0];
+    for (const rule of root.shape.rules) {
+      found.count = 0;
+      if (this.#openDestination(rule.destination)) {
+        samples.readStored(0, lostEnd - 1, 1, found);
+        samples.readStoredBackward(0, lostEnd - 1, 2, found);
+      }
+      if (rule.count > 0 && rule.start < lostEnd) found.add(rule.start, 0);
+      for (let at = 0; at < found.count; at++) {
+        const start = new Bucket(rule).startOf(found.times[at]!);
+        from = Math.min(from, start);
+        end = Math.max(end, start + rule.duration);
+      }
+    }
+    if (this.open().retention.narrowLoss(from, end)) this.#series.save();
+  }
+
   /** Computes the buckets of late samples again. REQUIRES: the times ascend. */
-  *repair(times: readonly number[]): Steps {
-    yield* this.#compute(times, false);
+  *repair(times: readonly number[], formerValues: FormerValues): Steps {
+    const partial = new PartialBuckets(this.#results(), formerValues);
+    if (!this.open().retention.isWholeFrom(times[0]!)) {
+      this.#narrowLoss();
+      yield* partial.judge(times);
+    }
+    yield* this.#compute(times, partial.canCompute);
     if (this.open().retention.trim()) this.#series.save();
   }
 
   /** Computes the open buckets from the samples that are stored. */
-  *computeOpen(): Steps {
+  *computeOpen(includes: RepairOrder["includes"] = () => true): Steps {
     const series = this.open();
     const { root } = series;
-    if (root.count > 0) return yield* this.#compute([root.lastTime], true);
+    if (root.count > 0) return yield* this.#compute([root.lastTime], includes);
     for (const [index, rule] of root.shape.rules.entries()) root.writeRule(index, new Bucket(rule));
     series.save();
   }
 
-  #compute(times: readonly number[], needsOpen: boolean): Steps {
-    const { destinations } = this.open().root;
-    const write = (rule: number, time: number, value: number | undefined): void => {
-      if (this.#openDestination(destinations[rule]!) && this.#put(time, value)) this.#series.save();
-    };
-    return new BucketRepair({ times, needsOpen, open: () => this.open(), write }).run();
+  #compute(times: readonly number[], includes: RepairOrder["includes"]): Steps {
+    return new BucketRepair({ ...this.#results(), times, includes }).run();
   }
 
-  /** Returns false if a removal reaches a bucket beyond the retention; if `isStrict`, also if it cuts one that is not whole. */
-  canRemove(from: number, to: number, isStrict: boolean): boolean {
-    const grids = this.linkedShape().rules.map((rule) => new Bucket(rule));
-    const { samples, retention } = this.open();
-    const cutsPart = (grid: Bucket, start: number) =>
-      (Math.max(0, start) < from || start + grid.duration - 1 > to) &&
-      !retention.isWhole(grid, start);
-    if (grids.some((grid) => Math.max(0, grid.startOf(from)) < samples.keptFrom)) return false;
-    if (!isStrict || samples.countBetween(from, to) === 0) return true;
-    return !grids.some(
-      (grid) => cutsPart(grid, grid.startOf(from)) || cutsPart(grid, grid.startOf(to)),
-    );
+  /** Returns false if a removal from this time on reaches a bucket beyond the retention. */
+  canRemove(from: number): boolean {
+    const { rules } = this.linkedShape();
+    const { keptFrom } = this.open().samples;
+    return rules.every((rule) => Math.max(0, new Bucket(rule).startOf(from)) >= keptFrom);
   }
 
-  /** Brings the rules up to date after a removal. `formerTime` is that of the newest sample before it. */
-  *repairRemoval(from: number, to: number, formerTime: number): Steps {
-    const { lastTime, ruleCount } = this.open().root;
+  /** Removes the samples from `from` to `to`, and brings the rules up to date. */
+  *remove(from: number, to: number): Steps {
+    const partial = new PartialBuckets(this.#results());
+    if (!this.open().retention.isWholeFrom(from)) yield* partial.prepareRemoval(from, to);
+    const series = this.open();
+    const formerTime = series.root.lastTime;
+    series.remove(from, to);
+    series.save();
+    const { lastTime, ruleCount } = series.root;
     if (ruleCount === 0) return;
-    if (lastTime === formerTime) yield* this.#compute([from, to], false);
-    else yield* this.computeOpen();
+    if (lastTime === formerTime) yield* this.#compute([from, to], partial.canCompute);
+    else
+      yield* this.computeOpen(
+        // A bucket that opens again has no state, and the line of `twa` cannot be shortened.
+        (source, rule, bucket) =>
+          bucket.end <= formerTime || bucket.isWeighted || partial.canCompute(source, rule, bucket),
+      );
     for (const [rule, destination] of this.open().root.destinations.entries()) {
       yield;
       const grid = this.open().root.readRule(rule, new Bucket());
@@ -191,19 +222,20 @@ export class SeriesRules {
         // The buckets that the range only cuts have their new results.
         this.#erase(from, grid.startOf(to + 1) - 1);
       } else if (lastTime < 0 || grid.end <= formerTime) {
+        if (lastTime >= 0) this.#reopen(rule, grid, partial);
+        this.#series.at(destination);
         this.#erase(Math.max(0, grid.startOf(from)), Math.max(0, grid.startOf(formerTime)));
-        if (lastTime >= 0) this.#reopen(rule, destination, grid);
       }
     }
   }
 
   /** Takes back the result of a bucket that is open again. A bucket that is not whole continues from that result. */
-  #reopen(rule: number, destination: string, bucket: Bucket): void {
-    const series = this.#series.at(destination);
+  #reopen(rule: number, bucket: Bucket, partial: PartialBuckets): void {
+    const series = this.#series;
     const result = series.samples.valueAt(bucket.time);
     if (result === undefined) return;
     this.#erase(bucket.time, bucket.time);
-    if (this.open().retention.isWhole(bucket, bucket.start) || !bucket.tryResume(result)) return;
+    if (partial.canCompute(this.open(), rule, bucket) || !bucket.tryResume(result)) return;
     series.root.writeRule(rule, bucket);
     series.save();
   }

@@ -69,6 +69,8 @@ export class Series {
   exists = false;
   /** The changes for destinations that add() has made since open(). */
   outputs: RuleOutput[] = [];
+  /** The value that the last late sample has replaced. */
+  replaced: number | undefined = undefined;
   /** While this is set, save() drops no samples. open() clears it. */
   awaitsRepair = false;
   /** True if the root names a source whose rule has ended. Only SeriesRules.openForAdd() finds that out. */
@@ -193,6 +195,7 @@ export class Series {
     for (let rule = 0; rule < root.ruleCount; rule++)
       if (!this.#tryUpdateRule(rule, time, old, stored)) isLate = true;
     samples.put(time, stored);
+    this.replaced = old;
     this.awaitsRepair ||= isLate;
     return isLate ? "late" : "added";
   }
@@ -207,20 +210,21 @@ export class Series {
       root.advanceRule(rule, root.readPrior(rule, bucket), time, value, prior);
       return prior === Prior.COMPLETE || !isWhole;
     }
-    if (isWhole) return false;
-    if (start < bucket.startOf(root.lastTime))
+    if (isWhole || this.retention.isLost(time)) return false;
+    if (start < bucket.startOf(root.lastTime)) {
       this.outputs.push({
         rule,
         time: Math.max(0, start),
         value,
         amends: { grid: new Bucket(bucket), old },
       });
-    else {
-      bucket.start = start;
-      bucket.amend(old, value);
-      root.writeRule(rule, bucket);
+      return false;
     }
-    return true;
+    bucket.start = start;
+    const isExact = bucket.amend(old, value);
+    root.writeRule(rule, bucket);
+    // A counter changes its newest sample often, and must not read the bucket each time.
+    return isExact || (time === root.lastTime && !bucket.hasExtremes);
   }
 
   #isIgnored(time: number, value: number): boolean {
