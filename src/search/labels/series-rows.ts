@@ -147,7 +147,7 @@ interface SeriesHead {
   readonly latest: Sample | undefined;
 }
 
-const STEP_KEYS = 64;
+const STEP_KEYS = 256;
 const NONE: readonly never[] = [];
 
 /** Passes a row without labels and samples for each of the sorted keys, once. */

@@ -126,9 +126,12 @@ test("a listing follows SWAPDB, and DEL and FLUSHDB in another database", async 
 });
 
 test.each([0, 1, 512, 513, 2049, 7000])("%d items are sorted in steps", (count) => {
-  const numbers = times(count, (at) => (at * 7919) % 5003);
-  expect(atOnce(sortedInSteps(numbers, (each) => each))).toEqual(
-    numbers.toSorted((one, other) => one - other),
-  );
-  expect(atOnce(sortedTexts(numbers.map(String)))).toEqual(numbers.map(String).sort());
+  // The smaller strides give ascending stretches.
+  for (const stride of [7919, 1, 3]) {
+    const numbers = times(count, (at) => (at * stride) % 5003);
+    expect(atOnce(sortedInSteps(numbers, (each) => each))).toEqual(
+      numbers.toSorted((one, other) => one - other),
+    );
+    expect(atOnce(sortedTexts(numbers.map(String)))).toEqual(numbers.map(String).sort());
+  }
 });
