@@ -13,6 +13,7 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { indexesOf } from "../../src/search/index/indexes.ts";
+import * as replyValues from "../../src/tools/client/reply-value.ts";
 import { RemoteValue } from "../../src/tools/remote/remote-value.ts";
 import { askAll } from "../support/dkv-cluster.ts";
 import { ManagedDkv, runDkv } from "../support/managed-dkv.ts";
@@ -45,6 +46,15 @@ async function ask({ port }: Side, lines: string): Promise<string[]> {
 async function runImport({ port }: Side, ...words: string[]): Promise<string> {
   const { status, stdout, stderr } = await runToolHere(["import", ...words, "-p", `${port}`]);
   return `${status} ${stdout}${stderr}`;
+}
+
+function writeAof(lines: string): string {
+  const path = join(root, "commands.aof");
+  writeFileSync(
+    path,
+    Buffer.concat(lines.split("; ").map((line) => encodeRequest(line.split(" ")))),
+  );
+  return path;
 }
 
 const scan = () => [`redis://127.0.0.1:${source.port}`, "--scan"];
@@ -151,18 +161,9 @@ test("a rule between two slots is an obstacle for a sharded target", async () =>
 test("--skip modules passes the series that a cluster with an older node refuses", async () => {
   const cluster = await StaticCluster.start({ sets: [2] });
   const node = cluster.writer(0);
-  const path = join(root, "old.aof");
-  const lines = [
-    "MULTI",
-    "INCR n",
-    "TS.ADD k 1 1",
-    "EXEC",
-    "TS.MADD k 2 2",
-    "INCR n",
-    "SELECT 1",
-    "TS.ADD k 1 1",
-  ];
-  writeFileSync(path, Buffer.concat(lines.map((line) => encodeRequest(line.split(" ")))));
+  const path = writeAof(
+    "MULTI; INCR n; TS.ADD k 1 1; EXEC; TS.MADD k 2 2; INCR n; SELECT 1; TS.ADD k 1 1",
+  );
   cluster.oldVersion = "0.8.0";
   cluster.oldNodes.add(cluster.nodesOf(0)[1]!.id);
   cluster.tellAll();
@@ -172,9 +173,34 @@ test("--skip modules passes the series that a cluster with an older node refuses
         /^0 .*too old for time series/s,
       );
     expect(await ask(node, "GET n; DBSIZE")).toEqual(["2", "1"]);
+    cluster.oldVersion = "0.9.0";
+    cluster.tellAll();
+    await ask(node, "DEL n");
+    const withNan = writeAof("TS.CREATE k; TS.MADD k 1 1 k 2 nan k 3 3");
+    expect(await runImport(node, withNan, "--skip", "modules")).toMatch(/^0 .*has no NaN/s);
+    expect(await ask(node, "TS.RANGE k - +")).toEqual(["1,1,3,3"]);
   } finally {
     await cluster.stop();
   }
+});
+
+test("NaN and the rules that count it are obstacles for a target of dkv 0.9.0", async () => {
+  const { infoFields } = replyValues;
+  spyOn(replyValues, "infoFields").mockImplementation((text) =>
+    infoFields(text.replace(/dkv_version:.*/g, "dkv_version:0.9.0")),
+  );
+  const named = async (...from: string[]) => {
+    const text = await runImport(target, ...from, "--dry-run");
+    return [...text.matchAll(/key "(\w+)".*older than dkv 0.10.0/g)].map(([, key]) => key).sort();
+  };
+  const lines =
+    "TS.ADD gap 1 nan; TS.CREATE k; TS.CREATE d; TS.CREATERULE k d AGGREGATION countAll 5";
+  expect(await named(EXPORTED)).toEqual(["large"]);
+  expect(await named(writeAof(`${lines}; TS.MADD k 1 1 d 1 -nan`))).toEqual(["d", "gap", "k"]);
+  await ask(source, lines);
+  const scanned = await named(...scan());
+  await ask(source, "DEL gap k d");
+  expect(scanned).toEqual(["gap", "k", "large"]);
 });
 
 test("--skip modules passes the series that the user of a scan may not read", async () => {

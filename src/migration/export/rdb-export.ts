@@ -333,7 +333,7 @@ class RdbExport {
       note("the file has Bloom filters: the server that loads it needs Redis's module for them");
     if (this.#hasSeries)
       note(
-        "the file has time series: the server that loads it needs RedisTimeSeries 1.12 or later",
+        "the file has time series: the server that loads it needs RedisTimeSeries 1.12 or later, and 8.6 for NaN",
       );
     for (const words of commandsOf(this.#catalog)) {
       const line = words.map((word) => quoteBytes(Buffer.from(word, "latin1"))).join(" ");

@@ -14,7 +14,7 @@
 import { assert } from "../../base/assert.ts";
 import type { File } from "../../base/disk/file-system.ts";
 import { StoreFault } from "../../base/errors.ts";
-import { SERIES_FORMAT } from "../../base/record/formats.ts";
+import { NAN_FORMAT, SERIES_FORMAT } from "../../base/record/formats.ts";
 import { CommandError, OUT_OF_MEMORY, Refusal } from "../../base/reply-errors.ts";
 import { DATABASE_COUNT_MAX } from "../../base/slots/database.ts";
 import {
@@ -284,13 +284,20 @@ class RdbLoad {
       else if (survey !== undefined) return await this.#surveyKey(item, survey);
       else return await (type === "string" ? this.#loadString(item) : this.#loadElements(item));
     } catch (thrown) {
-      const error = thrown === JOB_FAILED ? this.#jobError : thrown;
+      const error = this.#explainNan(thrown === JOB_FAILED ? this.#jobError : thrown);
       if (!isBeyondLimit(error)) throw error;
       this.#report.obstacles.meet({ ...obstacleOf(error), key, database, type });
     } finally {
       this.#rdb.onLongText = undefined;
     }
     if (type !== "string" && !this.#rdb.isValueWithin(SHORT_BYTES_MAX)) await this.#passElements();
+  }
+
+  /** Returns an obstacle in place of the refusal of a NaN, and any other error as it is. */
+  #explainNan(error: unknown): unknown {
+    const refusal = error instanceof Refusal && this.#store.log.refusalOfFormat(NAN_FORMAT);
+    const isOfNan = refusal instanceof Refusal && refusal.reply === (error as Refusal).reply;
+    return isOfNan ? unheldSeries(`while ${reasonOf(refusal)}`) : error;
   }
 
   #requireSeries(): void {

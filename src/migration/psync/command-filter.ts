@@ -5,7 +5,6 @@
  * Hot: once for each command. Nothing is allocated for a batch without obstacles.
  */
 
-import type { SlotHash } from "../../base/slots/slot.ts";
 import {
   isIndexCommand,
   type Obstacle,
@@ -14,15 +13,13 @@ import {
 } from "../../rdb/obstacles.ts";
 import { BatchRows, CommandBatch } from "./batch.ts";
 import { EncodedCommand, NameTable } from "./encoded-command.ts";
-import { admitSeriesCommand } from "./series-obstacles.ts";
+import { admitSeriesCommand, type SeriesLimits } from "./series-obstacles.ts";
 
-export interface FilterLimits {
+export interface FilterLimits extends SeriesLimits {
   /** The names of the commands that the target knows, in lower case. */
   readonly commands: Iterable<string>;
   readonly databases: number;
   readonly valueBytesMax: number;
-  /** Given if the target is sharded: a rule of a time series then holds only within a slot. */
-  readonly linkHash?: SlotHash | undefined;
 }
 
 /** These commands do the same in every database. */
@@ -101,8 +98,7 @@ export class CommandFilter {
     }
     if (isOfSeries) {
       words.read(batch.bytes, batch.startOf(index));
-      if (!admitSeriesCommand(words, database, this.#obstacles, this.#limits.linkHash))
-        return false;
+      if (!admitSeriesCommand(words, database, this.#obstacles, this.#limits)) return false;
     }
     this.passedCount++;
     return true;

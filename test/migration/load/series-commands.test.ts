@@ -113,6 +113,17 @@ test("a series of a copy is an obstacle while a node is too old for it", async (
   });
 });
 
+test("a NaN of a copy is an obstacle while a node is too old for it", async () => {
+  const server = await LoadingServer.start();
+  const chunk = plainChunk([1], () => Number.NaN);
+  const rdb = rdbOf("REDIS0012", keyOf(7, "k", seriesValue(9, plainHead(), chunk)));
+  server.server.context.store.log.refusalOfFormat = (format) =>
+    format > 8 ? new Refusal("ERR a node is old") : undefined;
+  await expect(server.load(rdb).finally(() => server.stop())).rejects.toMatchObject({
+    kind: "modules",
+  });
+});
+
 test("the directives are the defaults of new series, and the policy also counts for older ones", async () => {
   const [, created, , own, , old] = (
     await afterAof(

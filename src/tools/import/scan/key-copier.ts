@@ -21,7 +21,7 @@ import { RemoteValue, ValueChanged } from "../../remote/remote-value.ts";
 import { ToolError } from "../../tool-error.ts";
 import type { ImportRequest } from "../import-request.ts";
 import type { CommandSink } from "../rdb-copy.ts";
-import { checkLinks, requireSeries, seriesCommands } from "../series-commands.ts";
+import { checkLinks, checkNan, requireSeries, seriesCommands } from "../series-commands.ts";
 import type { TargetFacts } from "../target-facts.ts";
 import { temporaryKey } from "../value-commands.ts";
 import { beyond, bytesOfText, largeValueCommands, type PagedType } from "./large-values.ts";
@@ -157,6 +157,7 @@ export class KeyCopier {
 
   async #checkedShape(value: RemoteValue, { key, database }: KeyPlace): Promise<SeriesShape> {
     const { shape } = await describeSeries(value);
+    checkNan({ kind: "end", shape, last: undefined }, this.#facts);
     checkLinks({ key: bytesOfText(key), database }, shape, this.#facts, this.#request.obstacles);
     return shape;
   }
@@ -183,6 +184,10 @@ export class KeyCopier {
       if (value.type === "string") return true;
       // The type may have changed since it was asked for.
       if (value.type === "stream") this.streamDatabases.add(database);
+      if (value.type === "time series") {
+        for (const part of value.elements) checkNan(part, this.#facts);
+        return true;
+      }
       for (const element of value.elements)
         if ("idCount" in element && element.idCount > 0)
           this.#request.counts.notes.add("note: the producers' IDs of XADD … IDMP were dropped.");
@@ -195,7 +200,7 @@ export class KeyCopier {
 
   async #copyPages(value: RemoteValue, place: KeyPlace, type: PagedType): Promise<void> {
     const { temporaryKeys } = this.#request;
-    const { slotHash, valueBytesMax } = this.#facts;
+    const { slotHash } = this.#facts;
     const { database } = place;
     const sink = this.#sink;
     const key = bytesOfText(place.key);
@@ -206,7 +211,7 @@ export class KeyCopier {
     sink.write(database, ["UNLINK", temporary.key]);
     try {
       let isEmpty = true;
-      for await (const words of largeValueCommands(value, type, temporary.key, valueBytesMax)) {
+      for await (const words of largeValueCommands(value, type, temporary.key, this.#facts)) {
         sink.write(database, words);
         isEmpty = false;
         await sink.room();

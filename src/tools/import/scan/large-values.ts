@@ -24,7 +24,8 @@ import {
   ValueChanged,
 } from "../../remote/remote-value.ts";
 import { documentCommands } from "../document-commands.ts";
-import { seriesCommands } from "../series-commands.ts";
+import { checkNan, seriesCommands } from "../series-commands.ts";
+import type { TargetFacts } from "../target-facts.ts";
 import { bitCommands, StreamOutline, valueCommands } from "../value-commands.ts";
 
 const PENDING_PAGE = 1000;
@@ -41,9 +42,10 @@ export async function* largeValueCommands(
   value: RemoteValue,
   type: PagedType,
   name: Buffer,
-  valueBytesMax: number,
+  facts: TargetFacts,
 ): AsyncGenerator<Words> {
-  for await (const words of commandsOf(value, type, name, valueBytesMax)) {
+  const { valueBytesMax } = facts;
+  for await (const words of commandsOf(value, type, name, facts)) {
     const long = words.find(({ length }) => length > valueBytesMax);
     if (long !== undefined) throw beyond("an element", long.length, valueBytesMax);
     yield words;
@@ -54,13 +56,13 @@ async function* commandsOf(
   value: RemoteValue,
   type: PagedType,
   name: Buffer,
-  bytesMax: number,
+  facts: TargetFacts,
 ): AsyncGenerator<Words> {
   if (type === JSON_TYPE) return yield* documentCommands(name, [await documentOf(value)]);
   if (type === BLOOM_TYPE) return yield* filterCommands(value, name);
-  if (type === SERIES_TYPE) return yield* sampleCommands(value, name);
+  if (type === SERIES_TYPE) return yield* sampleCommands(value, name, facts);
   const { pageLength } = await value.size(type);
-  if (type === "stream") yield* streamCommands(value, name, pageLength, bytesMax);
+  if (type === "stream") yield* streamCommands(value, name, pageLength, facts.valueBytesMax);
   else yield* pageCommands(pagesOf(value, type, pageLength), name);
 }
 
@@ -89,11 +91,18 @@ async function* filterCommands(value: RemoteValue, name: Buffer): AsyncGenerator
 }
 
 /** Copies the samples up to the newest one at the start. */
-async function* sampleCommands(value: RemoteValue, name: Buffer): AsyncGenerator<Words> {
+async function* sampleCommands(
+  value: RemoteValue,
+  name: Buffer,
+  facts: TargetFacts,
+): AsyncGenerator<Words> {
   const { shape, lastTime } = await describeSeries(value);
   yield* seriesCommands(name, [startOf(shape)]);
-  for await (const page of samplePages(value, lastTime))
-    yield* seriesCommands(name, [{ kind: "samples", ...page }]);
+  for await (const page of samplePages(value, lastTime)) {
+    const part = { kind: "samples", ...page } as const;
+    checkNan(part, facts);
+    yield* seriesCommands(name, [part]);
+  }
   yield* seriesCommands(name, [{ kind: "end", shape, last: undefined }]);
 }
 
