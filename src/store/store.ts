@@ -153,8 +153,6 @@ export class Store {
     this.#records = new Records(parts);
     this.#records.salt = () => this.work.overflowSequence || this.#records.nextSequence;
     this.#values = new Values(this.#records, {
-      runUnit: (action) => this.runUnit(action),
-      logRoom: (bytes) => this.housekeeping.logRoom(bytes),
       hookWrites: () => this.hooks.install(),
       runAside: (space, key, action) => this.housekeeping.runAside(space, key, action),
     });

@@ -9,7 +9,7 @@ import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import { admitWork } from "../../execution/working-memory.ts";
 import type { Job, Steps } from "../../store/jobs/job.ts";
 import { sizeOfBytes } from "../../store/jobs/jobs.ts";
-import { readString } from "../../store/jobs/string-reads.ts";
+import { readString } from "../../store/jobs/string-steps.ts";
 import { SYNC_BYTES_MAX } from "../../store/types/strings/values.ts";
 import { jobSteps, sourcesNamed } from "../shared/long-replies.ts";
 import { findForRead } from "../shared/lookups.ts";

@@ -18,7 +18,7 @@ import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import type { Request } from "../../resp/request.ts";
 import type { Job, Steps } from "../../store/jobs/job.ts";
 import { sizeOfBytes } from "../../store/jobs/jobs.ts";
-import { readString } from "../../store/jobs/string-reads.ts";
+import { readString } from "../../store/jobs/string-steps.ts";
 import type { Store } from "../../store/store.ts";
 import { jobSteps, keyAt } from "../shared/long-replies.ts";
 import { findForRead } from "../shared/lookups.ts";

@@ -11,7 +11,7 @@ import { admitWork } from "../../execution/working-memory.ts";
 import type { Request } from "../../resp/request.ts";
 import { atOnce, type Job, type Steps } from "../../store/jobs/job.ts";
 import { sizeOfBytes } from "../../store/jobs/jobs.ts";
-import { wholeString } from "../../store/jobs/string-reads.ts";
+import { wholeString } from "../../store/jobs/string-steps.ts";
 import { SYNC_BYTES_MAX } from "../../store/types/strings/values.ts";
 import { jobSteps, keyAt } from "../shared/long-replies.ts";
 import { findForRead } from "../shared/lookups.ts";

@@ -27,7 +27,7 @@ import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import { admitWork } from "../../execution/working-memory.ts";
 import type { Job, Steps } from "../../store/jobs/job.ts";
 import { LONG_ELEMENTS } from "../../store/jobs/jobs.ts";
-import { wholeString } from "../../store/jobs/string-reads.ts";
+import { wholeString } from "../../store/jobs/string-steps.ts";
 import { jobSteps, keyAt } from "../shared/long-replies.ts";
 import { findAnyForRead } from "../shared/lookups.ts";
 

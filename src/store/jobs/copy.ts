@@ -98,26 +98,17 @@ function stringCopyPlan(
     size: Math.ceil(length / ELEMENT_BYTES),
     copied: { version: sourceVersion, shape: "" },
     *steps(job) {
-      const { records } = job.parts;
-      let version = 0;
       const copyChunk = (index: number): void => {
         job.select(source);
-        const chunk = records.parts.find(sourceVersion, index);
-        job.selectTarget();
-        if (index === 0) version = records.nextSequence;
+        const chunk = job.parts.records.parts.find(sourceVersion, index);
         if (chunk !== undefined)
-          records.parts.write(version, index, chunk.bytes, chunk.valueStart, chunk.valueEnd);
+          job.stageChunk(index, chunk.bytes, chunk.valueStart, chunk.valueEnd);
         // An absent chunk stands for zeros. The first is written all the same, so that no other value gets this version.
-        else if (index === 0) records.parts.write(version, 0, ONE_ZERO, 0, 1);
-        job.stagedVersion = version;
-        job.stagedChunks = index + 1;
+        else if (index === 0) job.stageChunk(0, ONE_ZERO, 0, 1);
       };
       for (let index = 0; index * CHUNK_BYTES < length; index++) yield () => copyChunk(index);
-      const save = (expiry: number): void => {
-        const value = catchUp(job, source, sourceVersion);
-        value.writeUIntLE(version, VERSION_BYTES, VERSION_BYTES);
-        job.publish(RecordType.CHUNKED, value, expiry);
-      };
+      const save = (expiry: number): void =>
+        job.publishString(uint48At(catchUp(job, source, sourceVersion), 0), expiry);
       return { save };
     },
   };

@@ -12,6 +12,7 @@ import type { Clock } from "../../base/clock.ts";
 import type { MemoryAccount } from "../../base/memory/memory-account.ts";
 import { newSpareList } from "../../base/memory/slab-pool.ts";
 import { countWork, showProgress } from "../../base/progress.ts";
+import { CHUNKED_VALUE_BYTES, RecordType, VERSION_BYTES } from "../../base/record/record.ts";
 import { OUT_OF_MEMORY } from "../../base/reply-errors.ts";
 import type { Records } from "../records/records.ts";
 import type { Collections } from "../types/collections/collections.ts";
@@ -166,6 +167,24 @@ export class Job {
 
   selectTarget(): void {
     this.select(this.target!, this.targetSpace);
+  }
+
+  /** Stages a chunk of the target's string. Chunk 0 comes first, and begins the version. REQUIRES: a unit is open. */
+  stageChunk(index: number, bytes: Uint8Array, start: number, end: number): void {
+    const { records } = this.parts;
+    const version = index === 0 ? records.nextSequence : this.stagedVersion;
+    this.selectTarget();
+    records.parts.write(version, index, bytes, start, end);
+    this.stagedVersion = version;
+    this.stagedChunks = index + 1;
+  }
+
+  /** Makes the staged chunks the target's string. REQUIRES: as publish(). */
+  publishString(length: number, expiry: number): void {
+    const value = Buffer.alloc(CHUNKED_VALUE_BYTES);
+    value.writeUIntLE(length, 0, VERSION_BYTES);
+    value.writeUIntLE(this.stagedVersion, VERSION_BYTES, VERSION_BYTES);
+    this.publish(RecordType.CHUNKED, value, expiry);
   }
 
   /** Writes the target's own record, which names the staged parts. REQUIRES: the command's unit is open. */

@@ -16,12 +16,13 @@ import { SlabWriter } from "../../base/memory/slab-pool.ts";
 import { showProgress } from "../../base/progress.ts";
 import { CommandError, Refusal, TooLarge, WritersRead } from "../../base/reply-errors.ts";
 import type { SlotMoves } from "../log/slot-moves.ts";
+import type { StagedString } from "../types/strings/strings.ts";
 import { type ByteRange, SYNC_BYTES_MAX } from "../types/strings/values.ts";
 import { FRAME_SHARED, type UnitWork } from "../units/interrupt.ts";
 import type { KeyGuard } from "../units/key-guards.ts";
 import { EarlierWrites } from "./earlier-writes.ts";
 import { atOnce, Job, type JobParts, type JobTarget, type Steps } from "./job.ts";
-import { readString } from "./string-reads.ts";
+import { readString, stageString } from "./string-steps.ts";
 
 /** A job of fewer elements runs at once. */
 export const LONG_ELEMENTS = 4096;
@@ -34,7 +35,6 @@ const TURN_STEPS_MAX = 16;
 const HOLD_MS = 250;
 /** Each job in turns costs its unit another run. */
 const STAGED_JOBS_MAX = 1024;
-const KIND = "job";
 
 /** Returns the size of a job that reads so many bytes of strings. Beyond SYNC_BYTES_MAX it is long. */
 export const sizeOfBytes = (bytes: number): number =>
@@ -47,6 +47,8 @@ export interface JobPlan<T> extends JobTarget {
   readonly size: number;
   /** Set by a copy of the parts of `version`, which adds the unit's changes of them by itself. `shape` tells which parts there are. */
   readonly copied?: { readonly version: number; readonly shape: string };
+  /** Set by a job that only stages a string from memory. Returns false if this run of the unit has another string. */
+  isWanted?(staged: T): boolean;
   steps(job: Job): Steps<T>;
 }
 
@@ -89,6 +91,8 @@ interface Attempt<T> {
   readonly findsExpired: boolean;
   /** Whether the server was full at the start, and let the command run nevertheless. */
   readonly beganFull: boolean;
+  /** Whether the attempt continues while its target's slot moves. The move takes the staged chunks along. */
+  readonly bearsMove: boolean;
   earlier: EarlierWrites | undefined;
   /** Undefined until the last step has run. */
   outcome: { readonly value: T } | CommandError | undefined;
@@ -160,6 +164,18 @@ export class Jobs {
     return this.run({ sources: [key], size: LONG_ELEMENTS, steps }, { name, canForward });
   }
 
+  /** Stages a string for a key. That reads nothing, so it takes turns after writes, too. */
+  stageString(
+    target: Buffer,
+    pieces: readonly Uint8Array[],
+    isWanted: (staged: StagedString) => boolean,
+  ): StagedString {
+    const steps = (job: Job) => stageString(job, pieces);
+    return atOnce(
+      this.#attempt({ sources: [], target, size: 0, isWanted, steps }, { name: () => "" }),
+    );
+  }
+
   /** As run(). A job that runs within the open unit yields after each of its steps, so a held unit can pause there. */
   steps<T>(plan: JobPlan<T>, caller: JobCaller): Steps<T> {
     const { size, target, copied } = plan;
@@ -171,9 +187,11 @@ export class Jobs {
 
   *#attempt<T>(plan: JobPlan<T>, caller: JobCaller): Steps<T> {
     const { records, store, values } = this.#parts;
-    const { copied } = plan;
-    if (records.hasWrites && !records.unit.beginsFrame) throw FRAME_SHARED;
-    const earlier = records.hasWrites && !copied ? new EarlierWrites(records, plan) : undefined;
+    const { copied, isWanted } = plan;
+    const seesWrites = records.hasWrites && isWanted === undefined;
+    if (seesWrites && !records.unit.beginsFrame) throw FRAME_SHARED;
+    const earlier = seesWrites && !copied ? new EarlierWrites(records, plan) : undefined;
+    const kind = `${isWanted ? "stage" : "job"} ${plan.target?.toString("latin1")}`;
     const basis = copied
       ? `${copied.version} ${copied.shape}`
       : `${plan.size} ${earlier?.digest ?? 0}`;
@@ -188,16 +206,18 @@ export class Jobs {
         next.earlier = earlier;
         next.job.use(earlier?.bytes ?? 0);
       };
-      last = store.prepare(() => this.#runInTurns(next, plan, caller), KIND, begin);
-      if (last.guard.isBroken || last.name !== name) {
+      last = store.prepare(() => this.#runInTurns(next, plan, caller), kind, begin);
+      const outcome = last.outcome!;
+      const isValid = !last.guard.isBroken && last.name === name;
+      if (!isValid || ("value" in outcome && isWanted?.(outcome.value) === false)) {
         last.abandon();
         continue;
       }
       values.guards.use(last.guard);
       records.tagNewest();
       this.#parts.work().own(last.job.slabs.splice(0), true);
-      if (last.outcome instanceof CommandError) throw last.outcome;
-      return last.outcome!.value;
+      if (outcome instanceof CommandError) throw outcome;
+      return outcome.value;
     }
     if (caller.canForward?.() === true) throw INPUT_CHANGES;
     return yield* this.#runInUnit(plan, last!.job.reservedBytes);
@@ -245,7 +265,7 @@ export class Jobs {
     guard.onEnd = () => {
       const { stagedVersion: version, stagedChunks: count } = job;
       if (version !== 0)
-        void values.hideStaged({ space: job.targetSpace, key: plan.target!, version, count });
+        void values.hideStaged({ space: job.targetSpace, key: job.target!, version, count });
     };
     const abandon = (): void => {
       values.guards.break(guard);
@@ -259,6 +279,7 @@ export class Jobs {
       guard,
       ...time,
       beganFull,
+      bearsMove: plan.isWanted !== undefined,
       earlier: undefined,
       outcome: undefined,
       abandon,
@@ -327,7 +348,8 @@ export class Jobs {
     if (job.target !== undefined) {
       job.selectTarget();
       const { slot } = records;
-      if (slotMoves.isMoving(slot) || slotMoves.hasLeft(slot)) values.guards.break(guard);
+      const isMoved = slotMoves.isMoving(slot) || slotMoves.hasLeft(slot);
+      if (isMoved && !attempt.bearsMove) values.guards.break(guard);
       const { refusal, changeRefusal } = store.housekeeping;
       if (changeRefusal !== undefined) throw new Refusal(changeRefusal);
       // The command runs again, and is refused then if it adds data.

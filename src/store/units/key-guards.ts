@@ -1,6 +1,5 @@
 /**
- * Guards the keys of work that takes several turns: a large value that is staged before a unit writes it, or a job.
- * A write of a key in between breaks the guard, and the work starts again. A job's guard
+ * Guards the keys of a job that takes turns. A write of a key in between breaks the guard, and the job starts again. A guard
  * may hold its keys: a unit that writes one is then interrupted, and waits.
  */
 
@@ -12,10 +11,7 @@ import {
   storedSlotOf,
 } from "../../base/slots/database.ts";
 import type { SlotHash } from "../../base/slots/slot.ts";
-import { KEEPS_CHANGING, Postponed, type UnitWork } from "./interrupt.ts";
-
-/** Attempts at staging a large value that other clients keep changing. */
-const ATTEMPTS_MAX = 8;
+import { Postponed, type UnitWork } from "./interrupt.ts";
 
 export interface KeyGuard {
   readonly space: number;
@@ -124,23 +120,6 @@ export class KeyGuards {
     this.letGo(guard);
     guard.onEnd?.();
     guard.onEnd = undefined;
-  }
-
-  /** The first result of `attempt` that no write has broken, and that is what the unit wants now. */
-  unbroken<T extends { readonly guard: KeyGuard; onBroken?(): void }>(
-    attempt: () => T,
-    isWanted: (result: T) => boolean = () => true,
-  ): T {
-    for (let attempts = 0; attempts < ATTEMPTS_MAX; attempts++) {
-      const result = attempt();
-      // Each attempt may have left hundreds of megabytes, all in one table.
-      if (result.guard.isBroken) result.onBroken?.();
-      if (!result.guard.isBroken && isWanted(result)) {
-        this.#used.push(result.guard);
-        return result;
-      }
-    }
-    throw KEEPS_CHANGING;
   }
 
   /** A key was written: guards of its value are broken, unless the unit is aborted. Postpones the unit if the key is held. */

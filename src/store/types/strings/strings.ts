@@ -1,18 +1,35 @@
 /**
  * The string of the selected key, as commands read and write it. Decides what fits the open unit, and what is staged or copied
- * over several turns first (values.ts). Reads need a find() of the store that was true.
+ * by a job first. Reads need a find() of the store that was true.
  */
+
+import { chainChecksum } from "../../../base/bytes/checksum.ts";
 import { CHUNK_BYTES, RecordType } from "../../../base/record/record.ts";
 import type { RecordView } from "../../../lsm/keys/order-key.ts";
+import { refuseLongKey } from "../../records/long-keys.ts";
 import type { Records } from "../../records/records.ts";
 import { admitLarge, type LargeHost, takeLarge } from "../../units/large-hold.ts";
-import { type ByteRange, type StagedValue, SYNC_BYTES_MAX, type Values } from "./values.ts";
+import { type ByteRange, SYNC_BYTES_MAX, type Values } from "./values.ts";
+
+/** The chunks that a job has written for `source`. */
+export interface StagedString {
+  readonly job: { publishString(length: number, expiry: number): void };
+  readonly source: WeakRef<readonly Uint8Array[]>;
+  readonly checksum: string;
+}
 
 /** What strings need of the store. */
 interface StringsHost extends LargeHost {
   readonly found: RecordView;
   readonly unitBytesMax: number;
-  readonly jobs: { copyString(key: Buffer, range: ByteRange): readonly Buffer[] };
+  readonly jobs: {
+    copyString(key: Buffer, range: ByteRange): readonly Buffer[];
+    stageString(
+      key: Buffer,
+      pieces: readonly Uint8Array[],
+      isWanted: (staged: StagedString) => boolean,
+    ): StagedString;
+  };
 }
 
 /** Share of a unit's limit up to which it writes large values itself if it must. The rest is for the headers of their chunks. */
@@ -91,28 +108,25 @@ export class Strings {
   /** Writes a value in pieces for the selected key. A large value is written over several turns before the unit ends. */
   putPieces(pieces: readonly Uint8Array[], expiry: number): void {
     const length = pieces.reduce((sum, piece) => sum + piece.length, 0);
-    const version = this.#fitsUnit(length) ? undefined : this.#stage(pieces, length);
-    if (version === undefined) this.#values.put(Buffer.concat(pieces), 0, length, expiry);
-    else this.#values.putStaged(version, length, expiry);
+    const staged = this.#fitsUnit(length) ? undefined : this.#stage(pieces, length);
+    if (staged === undefined) this.#values.put(Buffer.concat(pieces), 0, length, expiry);
+    else staged.job.publishString(length, expiry);
   }
 
-  /** Returns the version of the staged chunks. Undefined: the next run would have another value, so the unit has to write it. */
-  #stage(pieces: readonly Uint8Array[], length: number): number | undefined {
+  /** Returns undefined if the next run would have another value, so that the unit has to write it. */
+  #stage(pieces: readonly Uint8Array[], length: number): StagedString | undefined {
     const { work, unitBytesMax } = this.#store;
     const hasRoom = this.#records.unitBytes + length <= unitBytesMax * UNSTAGED_SHARE;
     if (hasRoom && work.hasStrayed) return undefined;
     // A copy may differ because of the unit's own writes, such as that of a time.
     const takesAny = hasRoom && this.#records.hasWrites;
-    let isSame = false;
-    const isWanted = (earlier: StagedValue): boolean => {
-      isSame = earlier.isOf(pieces);
-      return isSame || takesAny;
-    };
+    // Pieces from the client are the same objects in every run. Copies are new objects, so their checksum is compared.
+    const isSame = ({ source, checksum }: StagedString): boolean =>
+      source.deref() === pieces || pieces.reduce(chainChecksum, "0") === checksum;
     const key = this.#records.copySelectedKey();
-    const kind = `stage ${this.#records.space} ${key.toString("latin1")}`;
-    const stage = () => this.#values.stage(key, pieces);
-    const staged = this.#values.guards.unbroken(() => this.#store.prepare(stage, kind), isWanted);
-    return isSame ? staged.version : undefined;
+    refuseLongKey(key.length, length);
+    const staged = this.#store.jobs.stageString(key, pieces, (each) => takesAny || isSame(each));
+    return takesAny && !isSame(staged) ? undefined : staged;
   }
 
   /**

@@ -3,15 +3,13 @@
  *
  * A value of at most CHUNK_BYTES is one VALUE record. A longer one is a CHUNKED record (length, version) and one
  * CHUNK record per CHUNK_BYTES, so that changing a bit rewrites a chunk, not the value (base/record/record.ts). A chunk
- * that is absent, or shorter than its place, stands for zeros. A value longer than SYNC_BYTES_MAX is moved in
- * slices over several turns, before the unit that makes it visible runs. So a value of 100 MB stalls no other client.
+ * that is absent, or shorter than its place, stands for zeros. A value longer than SYNC_BYTES_MAX is staged by
+ * a job over several turns, before the unit that makes it visible runs. So a value of 100 MB stalls no other client.
  */
 
 import { assert } from "../../../base/assert.ts";
 import { copyBytes, uint48At } from "../../../base/bytes/bytes.ts";
-import { chainChecksum } from "../../../base/bytes/checksum.ts";
 import { CHUNK_BYTES, CHUNKED_VALUE_BYTES, RecordType } from "../../../base/record/record.ts";
-import { qualifiedKey } from "../../../base/slots/database.ts";
 import { namedVersion } from "../../../lsm/keys/chunk-filter.ts";
 import { isLiveType, RecordView } from "../../../lsm/keys/order-key.ts";
 import type { UnnamedValue } from "../../log/orphaned-chunks.ts";
@@ -19,7 +17,7 @@ import { refuseLongKey } from "../../records/long-keys.ts";
 import type { Records } from "../../records/records.ts";
 import { type FurtherKeys, type KeyGuard, KeyGuards } from "../../units/key-guards.ts";
 
-/** Longer values are moved in slices of this size, one per turn of the event loop. */
+/** Longer values are read and written by jobs. */
 export const SYNC_BYTES_MAX = 1 << 20;
 /** Unused chunks that one unit empties. With the longest key they fit a segment of any size. */
 const EMPTIED_PER_UNIT = 8;
@@ -32,28 +30,7 @@ export interface ByteRange {
   readonly to: number;
 }
 
-/** The chunks that have been staged so far, and the checksum of their pieces. */
-interface StagedChunks {
-  version: number;
-  count: number;
-  checksum: string;
-}
-
-export interface StagedValue {
-  readonly guard: KeyGuard;
-  readonly version: number;
-  /** Whether these are the same bytes. Another run of the unit may have computed a different value. */
-  isOf(pieces: readonly Uint8Array[]): boolean;
-  abandon(): void;
-  /** Called before another attempt. */
-  onBroken(): void;
-}
-
 export interface ValueEffects {
-  /** Runs `action` as a unit of its own. Repeats it after each interrupt. */
-  runUnit(action: () => void): Promise<void>;
-  /** Called after `bytes` of a large value have gone to the log. Resolves in a later turn, when there is room for more. */
-  logRoom(bytes: number): Promise<void>;
   /** Makes the store report writes to `guards` for as long as there are any. */
   hookWrites(): void;
   /** Selects the key and runs `action` in a later turn, as a unit of its own, if this node may write the key then. */
@@ -65,8 +42,6 @@ export class Values {
   readonly #effects: ValueEffects;
   readonly #meta = Buffer.alloc(CHUNKED_VALUE_BYTES);
   readonly #chunk = Buffer.alloc(CHUNK_BYTES);
-  /** By key: the work that hides chunks of abandoned values. */
-  readonly #hiding = new Map<string, Promise<void>>();
   /** Large values that are being read or written. */
   readonly guards: KeyGuards;
 
@@ -92,11 +67,11 @@ export class Values {
     for (let at = start, index = 0; at < end; at += CHUNK_BYTES, index++) {
       this.#appendChunk(version, index, value, at, Math.min(end, at + CHUNK_BYTES));
     }
-    this.putStaged(version, end - start, expiry);
+    this.#nameChunks(version, end - start, expiry);
   }
 
   /** Makes the chunks of `version`, already written, the selected key's value. */
-  putStaged(version: number, length: number, expiry: number): void {
+  #nameChunks(version: number, length: number, expiry: number): void {
     const { keyStart, keyEnd } = this.#records.query;
     refuseLongKey(keyEnd - keyStart, length);
     writeUint48(this.#meta, 0, length);
@@ -159,7 +134,7 @@ export class Values {
       this.#appendChunk(version, 0, this.#chunk, 0, oldLength);
     }
     this.#patchChunks(version, offset, source, start, end);
-    this.putStaged(version, length, expiry);
+    this.#nameChunks(version, length, expiry);
     return length;
   }
 
@@ -167,46 +142,6 @@ export class Values {
   setExpiry(found: RecordView, expiry: number): void {
     const { type, bytes, valueStart, valueEnd } = found;
     this.#records.append(type, 0, bytes, valueStart, valueEnd, expiry);
-  }
-
-  /**
-   * Writes pieces as chunks of the key over several turns. Any write of the key before putStaged() breaks the guard, because
-   * the record of that write may hide the chunks. They must then be staged again.
-   */
-  async stage(key: Buffer, pieces: readonly Uint8Array[]): Promise<StagedValue> {
-    refuseLongKey(
-      key.length,
-      pieces.reduce((sum, piece) => sum + piece.length, 0),
-    );
-    const { space } = this.#records;
-    const name = qualifiedKey(space, key.toString("latin1"));
-    // The work that hides an abandoned value may write the key, which would break this attempt, too.
-    await this.#hiding.get(name);
-    const guard = this.beginGuard([key], space);
-    const staged: StagedChunks = { version: 0, count: 0, checksum: "0" };
-    let isAbandoned = false;
-    const abandon = () => {
-      if (isAbandoned) return;
-      isAbandoned = true;
-      this.guards.end(guard);
-      const { version, count } = staged;
-      if (count === 0) return;
-      const hidden = this.hideStaged({ space, key, version, count }).finally(() => {
-        if (this.#hiding.get(name) === hidden) this.#hiding.delete(name);
-      });
-      this.#hiding.set(name, hidden);
-    };
-    try {
-      await this.#stageOnce(guard, key, pieces, staged);
-    } catch (error) {
-      abandon();
-      throw error;
-    }
-    // Pieces from the client are the same objects in every run. Copies are new objects, so their checksum is compared.
-    const source = new WeakRef(pieces);
-    const isOf = (others: readonly Uint8Array[]) =>
-      source.deref() === others || others.reduce(chainChecksum, "0") === staged.checksum;
-    return { guard, version: staged.version, isOf, abandon, onBroken: abandon };
   }
 
   /**
@@ -245,43 +180,6 @@ export class Values {
   ): KeyGuard {
     this.#effects.hookWrites();
     return this.guards.begin(keys, space, further);
-  }
-
-  async #stageOnce(
-    guard: KeyGuard,
-    key: Buffer,
-    pieces: readonly Uint8Array[],
-    staged: StagedChunks,
-  ): Promise<void> {
-    let filled = 0;
-    let slice = 0;
-    const chunk = Buffer.alloc(CHUNK_BYTES);
-    const write = async (end: number) => {
-      await this.#effects.runUnit(() => {
-        this.#records.space = guard.space;
-        this.#records.select(key, 0, key.length);
-        if (staged.count === 0) staged.version = this.#records.nextSequence;
-        this.#appendChunk(staged.version, staged.count, chunk, 0, end);
-      });
-      staged.count++;
-      filled = 0;
-      slice += end;
-      if (slice < SYNC_BYTES_MAX) return;
-      await this.#effects.logRoom(slice);
-      slice = 0;
-    };
-    for (const piece of pieces) {
-      staged.checksum = chainChecksum(staged.checksum, piece);
-      for (let at = 0; at < piece.length; ) {
-        const count = Math.min(CHUNK_BYTES - filled, piece.length - at);
-        copyBytes(piece, at, at + count, chunk, filled);
-        filled += count;
-        at += count;
-        if (filled === CHUNK_BYTES) await write(CHUNK_BYTES);
-        if (guard.isBroken) return;
-      }
-    }
-    if (filled > 0) await write(filled);
   }
 
   #patchChunks(

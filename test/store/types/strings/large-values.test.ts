@@ -1,6 +1,7 @@
 import { expect, test } from "bun:test";
 import { MemoryAccount } from "../../../../src/base/memory/memory-account.ts";
 import { CHUNK_BYTES, KEY_BYTES_MAX } from "../../../../src/base/record/record.ts";
+import type { Job } from "../../../../src/store/jobs/job.ts";
 import type { Store } from "../../../../src/store/store.ts";
 import { PREPARING, UnitWork } from "../../../../src/store/units/interrupt.ts";
 import { MemoryFileSystem } from "../../../support/memory-file-system.ts";
@@ -221,16 +222,26 @@ test("a run that takes another way than the one before does not write what that 
   await store.close();
 });
 
+test("each of many large writes of one key succeeds", async () => {
+  const { store, unit } = await open(4 * MIB, new MemoryAccount(128 * MIB));
+  const values = Array.from({ length: 12 }, (_, at) => Buffer.alloc(MIB + 1, at + 1));
+  await Promise.all(values.map((value) => unit(put(store, KEYS[0]!, value))));
+  await unit(() => expect(values).toContainEqual(valueAt(store, KEYS[0]!)));
+  await store.close();
+});
+
+const isFollowed = (attempt: unknown) => (attempt as { job: Job }).job.parts.values.guards.areSome;
+
 test("writes are not followed for a large value whose client has gone", async () => {
   const { store } = await open(4 * MIB, new MemoryAccount(128 * MIB));
   const work = new UnitWork();
   expect(begin(store, work, put(store, KEYS[0]!, Buffer.alloc(2 * MIB, "a")))).toBe(false);
   const prepared = await work.pending!;
   work.results.push(prepared);
-  const { guard } = prepared.value as { guard: { isBroken: boolean } };
+  expect(isFollowed(prepared.value)).toBe(true);
   work.abandon();
+  expect(isFollowed(prepared.value)).toBe(false);
   expect(begin(store, new UnitWork(), put(store, KEYS[0]!, Buffer.from("b")))).toBe(true);
-  expect(guard.isBroken).toBe(false);
   await store.close();
 });
 
@@ -240,12 +251,12 @@ test("writes are not followed for a large value that the unit has not used in th
   expect(begin(store, work, put(store, KEYS[0]!, Buffer.alloc(2 * MIB, "a")))).toBe(false);
   const prepared = await work.pending!;
   work.results.push(prepared);
-  const { guard } = prepared.value as { guard: { isBroken: boolean } };
+  expect(isFollowed(prepared.value)).toBe(true);
   // As a transaction whose watch was broken meanwhile.
   expect(begin(store, work, () => undefined)).toBe(true);
   work.clear();
+  expect(isFollowed(prepared.value)).toBe(false);
   expect(begin(store, new UnitWork(), put(store, KEYS[0]!, Buffer.from("b")))).toBe(true);
-  expect(guard.isBroken).toBe(false);
   await store.close();
 });
 
@@ -362,8 +373,8 @@ test.each([
   }
   work.abandon();
   expect((await tableBytes(store)) - before).toBeLessThan(50_000);
+  expect(isFollowed(staged)).toBe(false);
   expect(begin(store, new UnitWork(), put(store, to, Buffer.from("b")))).toBe(true);
-  expect((staged as { guard: { isBroken: boolean } }).guard.isBroken).toBe(false);
   await store.close();
 });
 

@@ -6,6 +6,7 @@ import { expect, test } from "bun:test";
 import { MemoryAccount } from "../../../../src/base/memory/memory-account.ts";
 import type { Store } from "../../../../src/store/store.ts";
 import { PREPARING, UnitWork } from "../../../../src/store/units/interrupt.ts";
+import { SimulatedClock } from "../../../support/simulated-clock.ts";
 import { openStore, partsOf } from "../../../support/store-parts.ts";
 import { memoryStoreOptions } from "../../memory-store.ts";
 
@@ -34,8 +35,10 @@ async function run(store: Store, work: UnitWork, action: () => void): Promise<bo
 }
 
 test("a large value that is written while others change the old one fits a table", async () => {
+  const clock = new SimulatedClock(1_700_000_000_000, true);
   const { store } = await openStore({
     ...memoryStoreOptions(),
+    clock,
     ...{ segmentBytes: 4 * MIB, segmentPoolBytes: 32 * MIB, valueBytesMax: VALUE_BYTES_MAX },
     account: new MemoryAccount(8 * VALUE_BYTES_MAX),
   });
@@ -54,9 +57,11 @@ test("a large value that is written while others change the old one fits a table
   first.clear();
   // SET of a new value: before it is there, another client sets a bit of the old one. SET begins anew.
   const work = new UnitWork();
-  for (let attempt = 0; attempt < 7; attempt++) {
+  for (let attempt = 0; attempt < 4; attempt++) {
     expect(await run(store, work, set)).toBe(false);
     await work.finish();
+    // So long that the job lets go of the key.
+    clock.advance(1000);
     expect(await run(store, new UnitWork(), setbit)).toBe(true);
   }
   store.pipeline.endTurn();

@@ -1,6 +1,10 @@
-/** Reads strings of any length in the steps of a job. */
+/** Reads and writes strings of any length in the steps of a job. */
+
+import { copyBytes } from "../../base/bytes/bytes.ts";
+import { chainChecksum } from "../../base/bytes/checksum.ts";
 import { CHUNK_BYTES } from "../../base/record/record.ts";
 import { RecordView } from "../../lsm/keys/order-key.ts";
+import type { StagedString } from "../types/strings/strings.ts";
 import type { ByteRange } from "../types/strings/values.ts";
 import { type Job, NO_OUTLET, type Steps } from "./job.ts";
 
@@ -38,4 +42,27 @@ export function* wholeString(job: Job, key: Buffer, length: number): Steps<Buffe
   const whole = Buffer.allocUnsafeSlow(length);
   yield* readString(job, key, { from: 0, to: length }, (bytes, at) => bytes.copy(whole, at));
   return whole;
+}
+
+/** Stages `pieces` as the chunks of the job's target. */
+export function* stageString(job: Job, pieces: readonly Uint8Array[]): Steps<StagedString> {
+  const chunk = Buffer.allocUnsafe(CHUNK_BYTES);
+  let [index, filled, checksum] = [0, 0, "0"];
+  const write = (): void => job.stageChunk(index, chunk, 0, filled);
+  for (const piece of pieces) {
+    checksum = chainChecksum(checksum, piece);
+    for (let at = 0; at < piece.length; ) {
+      if (filled === CHUNK_BYTES) {
+        yield write;
+        index++;
+        filled = 0;
+      }
+      const count = Math.min(CHUNK_BYTES - filled, piece.length - at);
+      copyBytes(piece, at, at + count, chunk, filled);
+      filled += count;
+      at += count;
+    }
+  }
+  yield write;
+  return { job, source: new WeakRef(pieces), checksum };
 }
