@@ -12,24 +12,27 @@ import { copyBytes } from "./bytes/bytes.ts";
 
 /** Less than a millisecond of usual elements. */
 const QUOTA = 256;
+/** So much work in one count is done without a further sign, such as by a call of the runtime. */
+const PAUSE_ELEMENTS = 1 << 16;
 const ELEMENT_BYTES_SHIFT = 6;
 const COPIED_BYTES_MAX = 1 << 20;
 const QUOTA_BYTES_MASK = (QUOTA << ELEMENT_BYTES_SHIFT) - 4;
 
 /** The work that is left of the quota. */
 const left = Int32Array.of(QUOTA);
-const listeners = new Set<() => void>();
+const listeners = new Set<(willPause: boolean) => void>();
 
 /** `onSign` is called in the middle of commands: it must not touch the store, and must not throw. Returns the function that ends the calls. */
-export const watchProgress = (onSign: () => void): (() => void) => {
+export const watchProgress = (onSign: (willPause: boolean) => void): (() => void) => {
   listeners.add(onSign);
   return () => listeners.delete(onSign);
 };
 
 /** Gives a sign of life now. For work of unknown size, such as a step. */
 export const showProgress = (): void => {
+  const willPause = left[0]! < -PAUSE_ELEMENTS;
   left[0] = QUOTA;
-  for (const onSign of listeners) onSign();
+  for (const onSign of listeners) onSign(willPause);
 };
 
 export const countWork = (elements: number): void => {

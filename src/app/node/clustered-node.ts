@@ -249,7 +249,8 @@ export class ClusteredNode implements RunningNode {
     };
     this.#keeper.onBusy = showLife;
     this.#endSigns = giveSignsOfLife(clock, {
-      showLife,
+      // The slices of a long command are short turns, but have the same pauses.
+      showLife: (willPause) => showLife(willPause || this.#node.store.hold.isTaken),
       doneCount: () => {
         const context = this.#server?.context;
         return context ? context.statistics.commands + context.broker.topics.triedCount : 0;

@@ -18,7 +18,7 @@ const TOO_LONG = new Refusal(
 
 interface BusyNode {
   /** Sends the heartbeats and pings that are due. */
-  showLife(): void;
+  showLife(willPause: boolean): void;
   /** Grows with work of which a turn cannot have an endless amount, such as the commands of clients. */
   doneCount(): number;
   /** Begins BUSY_MS_MAX again. */
@@ -41,14 +41,14 @@ export function giveSignsOfLife(
   const endTurn = (): void => {
     work = undefined;
   };
-  return watchProgress(() => {
+  return watchProgress((willPause) => {
     const gapMs = clock.monotonicMs() - signMs;
-    if (gapMs < SIGN_MS) return;
+    if (gapMs < SIGN_MS && !willPause) return;
     signMs += gapMs;
     const hasAdvanced = node.doneCount() !== doneCount;
     doneCount = node.doneCount();
     if (hasAdvanced) node.renew();
-    node.showLife();
+    node.showLife(willPause);
     if (work === undefined) clock.immediate(endTurn);
     stepMs = work === node.work() && !hasAdvanced ? stepMs + Math.min(gapMs, GAP_MS_MAX) : 0;
     work = node.work();

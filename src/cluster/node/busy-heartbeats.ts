@@ -3,7 +3,7 @@
  * collections can last longer than cluster-writer-timeout, and the next writer would be no faster.
  *
  * The core is not asked, since a unit may be open. To a replica the copy is a message that the network has duplicated. It has the
- * old time, so it renews no lease.
+ * old time, so it renews no lease. Until the next new heartbeat, the replica allows a longer silence (replication/suspicion.ts).
  */
 import type { Clock } from "../../base/clock.ts";
 import type { Message } from "../replication/message.ts";
@@ -18,6 +18,7 @@ interface Heartbeat {
   readonly bytes: Uint8Array;
   readonly madeMs: number;
   sentMs: number;
+  isRepeated: boolean;
 }
 
 export class BusyHeartbeats {
@@ -35,12 +36,12 @@ export class BusyHeartbeats {
     if (type !== "append") return false;
     const nowMs = this.#clock.monotonicMs();
     const silentMs = nowMs - (this.#last.get(to)?.sentMs ?? nowMs);
-    this.#last.set(to, { bytes, madeMs: nowMs, sentMs: nowMs });
+    this.#last.set(to, { bytes, madeMs: nowMs, sentMs: nowMs, isRepeated: false });
     this.#newestMs = nowMs;
     return silentMs > INTERVAL_MS;
   }
 
-  /** `willPause`: a long step follows, which then has the whole timeout. `renewedMs`: when the turn last showed that it is no endless loop. */
+  /** `willPause`: a silence may follow, so a first copy leaves at once. `renewedMs`: when the turn last showed that it is no endless loop. */
   repeat(
     channel: number,
     linkTo: (node: string) => Link | undefined,
@@ -52,9 +53,10 @@ export class BusyHeartbeats {
       const isLeftOut = this.#newestMs - heartbeat.madeMs > LEFT_OUT_MS;
       if (isLeftOut || nowMs - Math.max(heartbeat.madeMs, renewedMs) > BUSY_MS_MAX)
         this.#last.delete(to);
-      else if (willPause || nowMs - heartbeat.sentMs >= INTERVAL_MS) {
+      else if ((willPause && !heartbeat.isRepeated) || nowMs - heartbeat.sentMs >= INTERVAL_MS) {
         const link = linkTo(to);
         heartbeat.sentMs = nowMs;
+        heartbeat.isRepeated = true;
         link?.send(channel, [heartbeat.bytes]);
         link?.flush?.();
       }

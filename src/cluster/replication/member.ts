@@ -282,6 +282,7 @@ export class Member {
     switch (message.type) {
       case "append":
         this.#onSign(message.epoch, message.isQuorate, nowMs);
+        this.#suspicion.onAppend(message);
         this.#replica.onAppend(from, message, nowMs, isMissed);
         break;
       case "append-ack":

@@ -6,6 +6,7 @@
  *      does not hear its quorum (stalled: e.g. cut off in one direction only); a node suspects itself when the document
  *      names it and it has no such role, since the role does not survive a restart.
  *      A member that has not run for a while first reads and answers what has arrived.
+ *      A writer that has repeated its last heartbeat is within long work, and may be silent for longer.
  *   2. It tells the other members, with where its log ends, and again with every heartbeat.
  *   3. |M| − Q + 1 members suspect, this one included: enough to seal. If the writer is stalled and so still alive, Q
  *      must, or the next one would stall as well.
@@ -17,7 +18,7 @@
 import type { Context } from "./context.ts";
 import { comparePositions, type Position } from "./epoch-table.ts";
 import type { SetState } from "./event.ts";
-import type { Suspicion } from "./message.ts";
+import type { Append, Suspicion } from "./message.ts";
 import { byPriority } from "./options.ts";
 import { isListed, sealQuorum } from "./quorum.ts";
 
@@ -25,6 +26,8 @@ import { isListed, sealQuorum } from "./quorum.ts";
 const PRIORITY_RANKS = 6;
 /** A member that pauses again and again must still replace a writer that is dead or cut off. */
 const EXCUSES_MAX = 3;
+/** Long work has pauses that no code can divide: a collection of a million objects, or one copy of a long string. */
+const BUSY_TIMEOUTS = 3;
 
 interface Report {
   readonly last: Position;
@@ -40,6 +43,9 @@ export class SuspicionDetector {
   #heardMs = Number.NEGATIVE_INFINITY;
   #isStalled = false;
   #isDisconnected = false;
+  /** The sequence of the last heartbeat, and whether that has come twice (node/busy-heartbeats.ts). */
+  #heartbeat = 0;
+  #isBusy = false;
   /** Until then, a closed connection or a writer without its quorum may be the result of this member's own pause. */
   #excusedUntilMs = Number.NEGATIVE_INFINITY;
   /** Pauses that have excused the writer since it was last heard with its quorum. */
@@ -86,6 +92,16 @@ export class SuspicionDetector {
     this.#excuseCount = 0;
   }
 
+  onAppend({ epoch, sequence, previous, last }: Append): void {
+    if (epoch !== this.#epoch || last > previous.index) return;
+    this.#isBusy = sequence === this.#heartbeat;
+    this.#heartbeat = sequence;
+  }
+
+  get #silenceMsMax(): number {
+    return this.#context.options.suspicionMs * (this.#isBusy ? BUSY_TIMEOUTS : 1);
+  }
+
   onLink(node: string, isUp: boolean): void {
     if (!isUp && node === this.#context.register.document?.writer) this.#isDisconnected = true;
   }
@@ -102,13 +118,16 @@ export class SuspicionDetector {
 
   /** This process did not run since `sinceMs`, which is too short for onPaused(). Timers may run before sockets are read. */
   onDelayed(sinceMs: number, nowMs: number): void {
-    const { suspicionMs, heartbeatMs } = this.#context.options;
-    if (sinceMs - this.#lastSignMs <= suspicionMs) this.#readingUntilMs = nowMs + heartbeatMs;
+    const { heartbeatMs } = this.#context.options;
+    if (sinceMs - this.#lastSignMs <= this.#silenceMsMax)
+      this.#readingUntilMs = nowMs + heartbeatMs;
   }
 
   onDocument(document: SetState, nowMs: number): void {
     if (document.epoch === this.#epoch) return;
     this.#epoch = document.epoch;
+    this.#heartbeat = 0;
+    this.#isBusy = false;
     this.#lastSignMs = nowMs;
     this.#heardMs = Number.NEGATIVE_INFINITY;
     this.#isDisconnected = false;
@@ -179,9 +198,7 @@ export class SuspicionDetector {
   #isSilent(document: SetState, nowMs: number): boolean {
     if (document.writer === null || document.writer === this.#context.nodeId) return true;
     if (this.#isDisconnected && nowMs >= this.#excusedUntilMs) return true;
-    return (
-      nowMs >= this.#readingUntilMs && nowMs - this.#lastSignMs > this.#context.options.suspicionMs
-    );
+    return nowMs >= this.#readingUntilMs && nowMs - this.#lastSignMs > this.#silenceMsMax;
   }
 
   #isOwnTurn(document: SetState, nowMs: number): boolean {

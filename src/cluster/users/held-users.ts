@@ -229,7 +229,9 @@ export class HeldUsers {
     const others = this.isCurrent ? [] : topology.value.othersThan(nodeId).map(({ id }) => id);
     for (const id of new Set([...witnesses, ...others])) this.#ask(id, undefined);
     if (this.#leaseEndMs - clock.monotonicMs() < SHORT_LEASE_MS) this.#read();
-    if (this.#hasWarned !== (this.lapsedAtMs !== NEVER)) {
+    // A long command outlasts the lease, too, and the next answers renew it.
+    const isLasting = clock.monotonicMs() - this.lapsedAtMs >= TICK_MS;
+    if (this.#hasWarned !== isLasting) {
       this.#hasWarned = !this.#hasWarned;
       if (this.#hasWarned) logger.warn({}, LAPSED);
       else logger.info({}, "the users are confirmed: this node serves clients again");

@@ -1,7 +1,7 @@
 /** When progress becomes heartbeats, and when a step is refused for its length. */
 import { expect, test } from "bun:test";
 import { giveSignsOfLife } from "../../../src/app/node/signs-of-life.ts";
-import { countWork } from "../../../src/base/progress.ts";
+import { countBytes, countWork } from "../../../src/base/progress.ts";
 
 /** Works for `count` times `gapMs`. Returns the number of heartbeats, and the times of the refusals. */
 function run(count: number, gapMs: number, ends?: "turn" | "unit" | "command") {
@@ -41,4 +41,22 @@ test("turns, units and pauses of the process do not add up to a long step", () =
   expect(run(600, 100, "turn").refusals).toEqual([]);
   expect(run(600, 100, "unit").refusals).toEqual([]);
   expect(run(3, 60_000).refusals).toEqual([]);
+});
+
+test("one count of much work announces a pause, however recent the last sign was", () => {
+  const pauses: boolean[] = [];
+  const nothing = () => 0;
+  const stop = giveSignsOfLife(
+    { monotonicMs: () => 1000, immediate: nothing },
+    {
+      showLife: (willPause) => pauses.push(willPause),
+      work: () => pauses,
+      doneCount: nothing,
+      renew: nothing,
+      refuseStep: nothing,
+    },
+  );
+  for (const bytes of [1 << 20, 1 << 20, 60 << 20]) countBytes(bytes);
+  stop();
+  expect(pauses).toEqual([false, true]);
 });

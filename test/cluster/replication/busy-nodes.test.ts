@@ -15,8 +15,11 @@ const SEEDS = Array.from({ length: 200 }, (_, seed) => seed)
   })
   .slice(0, 6);
 
+/** The time without signs of life: from and to so long after the pause has begun. */
+const NO_SILENCE = [0, 0];
+
 /** Turns every pause of a writer into work that advances. */
-function repeatHeartbeats(cluster: AbstractCluster, isRenewed = false): void {
+function repeatHeartbeats(cluster: AbstractCluster, isRenewed = false, silence = NO_SILENCE): void {
   const all = cluster.nodes.map((node) => {
     const heartbeats = new BusyHeartbeats({ monotonicMs: () => cluster.scheduler.now });
     const linkTo = (to: string) =>
@@ -25,7 +28,9 @@ function repeatHeartbeats(cluster: AbstractCluster, isRenewed = false): void {
           cluster.send(node, to, { message: decodeMessage(bytes!)!, frames: [] }),
       }) as unknown as Link;
     const look = () => {
-      if (node.member?.role === "writer")
+      const busyMs = cluster.scheduler.now - SETTLED_MS;
+      const isSilent = busyMs >= silence[0]! && busyMs < silence[1]!;
+      if (node.member?.role === "writer" && !isSilent)
         heartbeats.repeat(0, linkTo, false, isRenewed ? cluster.scheduler.now : 0);
       cluster.scheduler.after(50, look);
     };
@@ -44,10 +49,11 @@ function claimedAfterMs(
   seed: number,
   who: "busy writer" | "writer of many commands" | "hung writer" | "replicas",
   pauseMs: number,
+  silence = NO_SILENCE,
 ) {
   const cluster = new AbstractCluster(seed);
   const { scheduler, coordinator, checker } = cluster;
-  if (who === "busy writer") repeatHeartbeats(cluster);
+  if (who === "busy writer") repeatHeartbeats(cluster, false, silence);
   if (who === "writer of many commands") repeatHeartbeats(cluster, true);
   cluster.startCalm();
   scheduler.run(SETTLED_MS);
@@ -65,7 +71,31 @@ function claimedAfterMs(
 
 test.each(SEEDS)("a busy writer stays, but not in an endless loop (seed %d)", (seed) => {
   expect(claimedAfterMs(seed, "busy writer", 20_000)).toBeUndefined();
-  expect(claimedAfterMs(seed, "busy writer", 60_000)).toBeLessThan(31_000);
+  expect(claimedAfterMs(seed, "busy writer", 60_000)).toBeLessThan(32_500);
+});
+
+test.each(SEEDS)(
+  "a busy writer stays through a collection, but not if it hangs (seed %d)",
+  (seed) => {
+    expect(claimedAfterMs(seed, "busy writer", 5000, [1000, 2500])).toBeUndefined();
+    expect(claimedAfterMs(seed, "busy writer", 5000, [1000, 5000])).toBeLessThan(3500);
+  },
+);
+
+test.each(SEEDS)("a writer that was busy has its plain timeout again (seed %d)", (seed) => {
+  const cluster = new AbstractCluster(seed);
+  const { scheduler, coordinator } = cluster;
+  repeatHeartbeats(cluster, false, [1000, Infinity]);
+  cluster.startCalm();
+  scheduler.run(SETTLED_MS);
+  const { epoch, writer } = coordinator.document;
+  const node = cluster.nodes.find(({ nodeId }) => nodeId === writer)!;
+  node.pausedUntil = SETTLED_MS + 1000;
+  scheduler.run(SETTLED_MS + 1500);
+  expect(coordinator.document.epoch).toBe(epoch);
+  node.pausedUntil = SETTLED_MS + 20_000;
+  scheduler.run(SETTLED_MS + 2500);
+  expect(coordinator.document.epoch).toBeGreaterThan(epoch);
 });
 
 test("a writer stays through any number of long commands in one turn", () => {
