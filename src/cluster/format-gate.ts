@@ -83,15 +83,14 @@ interface Reader {
 export class FormatGate {
   readonly #options: FormatGateOptions;
   readonly #formats: readonly FormatRow[];
-  /** The nodes of the newest topology, and the format that each reads, by id. */
-  #readers = new Map<string, Reader>();
+  /** What each node reads, by id. Cached until the next topology. */
+  readonly #readers = new Map<string, Reader>();
   /** The last warning about each node, by id. */
   readonly #warnings = new Map<string, string>();
 
   constructor(options: FormatGateOptions) {
     this.#options = options;
     this.#formats = options.formats ?? FORMATS;
-    this.#follow();
     options.topology.onChange(() => this.#follow());
   }
 
@@ -102,7 +101,7 @@ export class FormatGate {
   /** Returns true if the node reads this node's log. Warns once if it does not. Called for each message with frames. */
   maySendTo(nodeId: string): boolean {
     const { logFormat } = this;
-    const reader = this.#readers.get(nodeId);
+    const reader = this.#readers.get(nodeId) ?? this.#findReader(nodeId);
     if (reader === undefined) return logFormat === this.#formats[0]!.format;
     const { node } = reader;
     const lacksUsers = !reader.knowsUsers && this.#options.hasUsers?.() === true;
@@ -162,22 +161,25 @@ export class FormatGate {
     return set === undefined ? [] : nodesOf(set);
   }
 
-  #follow(): void {
+  #findReader(nodeId: string): Reader | undefined {
     const { value, isPlain } = this.#options.topology;
-    const { nodes, spares } = value;
-    // Hundreds of nodes have one or two versions.
-    const byVersion = new Map<string | undefined, Omit<Reader, "node">>();
-    this.#readers = new Map();
-    for (const node of [...nodes, ...spares]) {
-      const { version } = node;
-      const abilities = byVersion.get(version) ?? {
-        format: formatOf(node, this.#formats),
-        knowsMode: !isPlain || version === undefined || knowsPlainMode(version),
-        knowsUsers: version === undefined || knowsUsers(version),
-      };
-      byVersion.set(version, abilities);
-      this.#readers.set(node.id, { node, ...abilities });
-    }
-    for (const id of this.#warnings.keys()) if (!this.#readers.has(id)) this.#warnings.delete(id);
+    const node = value.nodeOf(nodeId);
+    if (node === undefined) return undefined;
+    const { version } = node;
+    const reader = {
+      node,
+      format: formatOf(node, this.#formats),
+      knowsMode: !isPlain || version === undefined || knowsPlainMode(version),
+      knowsUsers: version === undefined || knowsUsers(version),
+    };
+    this.#readers.set(nodeId, reader);
+    return reader;
+  }
+
+  #follow(): void {
+    const { value } = this.#options.topology;
+    this.#readers.clear();
+    for (const id of this.#warnings.keys())
+      if (value.nodeOf(id) === undefined) this.#warnings.delete(id);
   }
 }

@@ -82,8 +82,8 @@ export class Topology {
   readonly ownedSlots: number;
   /** The nodes that are in no replica set, those that are gone included. */
   readonly spares: readonly TopologyNode[];
-  /** The documents of the sets, with the zone and machine of each node. */
-  readonly layout: ClusterLayout<ReplicaSetDocument>;
+  readonly #makeLayout: () => ClusterLayout<ReplicaSetDocument>;
+  #layout: ClusterLayout<ReplicaSetDocument> | undefined = undefined;
   #risks: readonly SetRisk[] | undefined = undefined;
   /** Index into sets by slot, negative for none. */
   readonly #owners = new Int32Array(SLOT_COUNT).fill(UNOWNED);
@@ -94,9 +94,9 @@ export class Topology {
     sets: readonly TopologySet[],
     past?: TopologyPast,
     spares: readonly TopologyNode[] = [],
-    layout = NO_LAYOUT,
+    makeLayout = () => NO_LAYOUT,
   ) {
-    this.layout = layout;
+    this.#makeLayout = makeLayout;
     this.spares = spares;
     this.version = version;
     this.sets = sets;
@@ -123,6 +123,12 @@ export class Topology {
     return this.#setOfNode.get(nodeId);
   }
 
+  /** The documents of the sets, with the zone and machine of each node. */
+  get layout(): ClusterLayout<ReplicaSetDocument> {
+    this.#layout ??= this.#makeLayout();
+    return this.#layout;
+  }
+
   /** Empty if the node is in no zone, or is not known. */
   zoneOf(nodeId: string): string {
     return this.layout.nodes.get(nodeId)?.zone ?? "";
@@ -139,10 +145,14 @@ export class Topology {
     return this.#risks;
   }
 
+  nodeOf(nodeId: string): TopologyNode | undefined {
+    const set = this.setOf(nodeId);
+    return (set === undefined ? this.spares : nodesOf(set)).find(({ id }) => id === nodeId);
+  }
+
   /** Whether the node is known to have a version with publish and subscribe. */
   hasMessages(nodeId: string): boolean {
-    const set = this.setOf(nodeId);
-    const node = (set === undefined ? this.spares : nodesOf(set)).find(({ id }) => id === nodeId);
+    const node = this.nodeOf(nodeId);
     return node !== undefined && node.version !== VERSION_WITHOUT_MESSAGES;
   }
 
@@ -245,7 +255,7 @@ export function nodesWithAddress(
 }
 
 /** The picture that the documents show. Nodes without a document have no address and are left out. */
-export function topologyOf(source: TopologySource): Topology {
+export function topologyOf({ past, ...source }: TopologySource): Topology {
   const documents = new Map(source.nodes.map((node) => [node.id, node]));
   const placed = new Set<string>();
   const sets = source.sets
@@ -254,7 +264,8 @@ export function topologyOf(source: TopologySource): Topology {
   const spares = source.nodes
     .filter(({ id }) => !placed.has(id))
     .map((node) => nodeOfDocument(node, source.present.has(node.id) ? "online" : "fail"));
-  return new Topology(source.version, sets, source.past, spares, layoutOf(source));
+  // The function must not keep `past`, or each topology would keep all earlier ones.
+  return new Topology(source.version, sets, past, spares, layoutOf.bind(undefined, source));
 }
 
 function layoutOf(source: TopologySource): ClusterLayout<ReplicaSetDocument> {

@@ -17,6 +17,7 @@ import { FORMATS } from "../../base/record/formats.ts";
 import {
   addedCrowding,
   DOMAIN_KINDS,
+  type DomainKind,
   domainOf,
   domainsOf,
   type NodePlace,
@@ -123,15 +124,17 @@ function spread(
 ): NodeLife[][] {
   const byMachine = (node: PresentNode) => domainOf(node.place, "machine")!;
   const deck = choose(nodes, count, size).toSorted((a, b) => compare(byMachine(a), byMachine(b)));
-  const writers = new Tally(writerZones);
+  const zones = [...writerZones];
+  const writersBeside = ({ place }: PresentNode) =>
+    zones.filter((zone) => zone !== "" && zone === place.zone).length;
   return Array.from({ length: count }, (_, set) => {
     const members = deck.filter((_, at) => at % count === set).toSorted(byId);
     const best = members
       .map(({ priority = DEFAULT_PRIORITY }) => priority)
       .sort(comparePriorities)[0];
     const preferred = members.filter(({ priority }) => comparePriorities(priority, best) === 0);
-    const first = leastOf(preferred, ({ place }) => [writers.of(place.zone)]);
-    writers.add(first.place.zone, 1);
+    const first = leastOf(preferred, (a, b) => writersBeside(a) - writersBeside(b));
+    zones.push(first.place.zone);
     const ordered = [first, ...members.filter((each) => each !== first)];
     return ordered.map(({ nodeId, incarnation }) => ({ nodeId, incarnation }));
   });
@@ -142,56 +145,48 @@ function spread(
  * largest domain, so that the nodes which are left can be spread, too.
  */
 function choose(nodes: readonly PresentNode[], count: number, size: number): PresentNode[] {
-  const left = new Map(
-    nodes.map((node) => [node, DOMAIN_KINDS.map((kind) => domainOf(node.place, kind))]),
-  );
-  const available = new Tally([...left.values()].flat());
-  const used = new Tally([]);
+  const domains = new Map<string, DomainUse>();
+  const useOf = ({ place }: PresentNode, kind: DomainKind): DomainUse => {
+    const name = domainOf(place, kind);
+    if (!name) return { used: 0, available: 0 };
+    const use = domains.get(name) ?? { used: 0, available: 0 };
+    domains.set(name, use);
+    use.available++;
+    return use;
+  };
+  const left = nodes.map((node) => ({
+    node,
+    zone: useOf(node, "zone"),
+    machine: useOf(node, "machine"),
+  }));
+  const crowding = ({ used }: DomainUse) => Math.floor(used / count);
   return Array.from({ length: count * size }, () => {
-    const [node, domains] = leastOf([...left], ([, [zone, machine]]) => [
-      Math.floor(used.of(zone) / count),
-      Math.floor(used.of(machine) / count),
-      -available.of(zone),
-      -available.of(machine),
-    ]);
-    left.delete(node);
-    for (const domain of domains) {
-      used.add(domain, 1);
-      available.add(domain, -1);
+    const best = leastOf(
+      left,
+      (a, b) =>
+        crowding(a.zone) - crowding(b.zone) ||
+        crowding(a.machine) - crowding(b.machine) ||
+        b.zone.available - a.zone.available ||
+        b.machine.available - a.machine.available,
+    );
+    left.splice(left.indexOf(best), 1);
+    for (const use of [best.zone, best.machine]) {
+      use.used++;
+      use.available--;
     }
-    return node;
+    return best.node;
   });
 }
 
-/** Counts by domain. The count of no domain stays 0. */
-class Tally {
-  readonly #counts = new Map<string | undefined, number>();
-
-  constructor(domains: readonly (string | undefined)[]) {
-    for (const domain of domains) this.add(domain, 1);
-  }
-
-  of(domain: string | undefined): number {
-    return this.#counts.get(domain) ?? 0;
-  }
-
-  add(domain: string | undefined, count: number): void {
-    if (domain) this.#counts.set(domain, this.of(domain) + count);
-  }
+/** The nodes of a zone or machine that are chosen, and those that are left. */
+interface DomainUse {
+  used: number;
+  available: number;
 }
 
-/** Returns the first item with the least costs, which are compared in their order. REQUIRES: an item. */
-function leastOf<T>(items: readonly T[], costsOf: (item: T) => readonly number[]): T {
-  let least: T = items[0]!;
-  let leastCosts = costsOf(least);
-  for (const item of items) {
-    const costs = costsOf(item);
-    const at = costs.findIndex((cost, index) => cost !== leastCosts[index]);
-    if (at < 0 || costs[at]! > leastCosts[at]!) continue;
-    least = item;
-    leastCosts = costs;
-  }
-  return least;
+/** Returns the first of the least items. REQUIRES: an item. */
+function leastOf<T>(items: readonly T[], order: (a: T, b: T) => number): T {
+  return items.reduce((least, item) => (order(item, least) < 0 ? item : least));
 }
 
 function compare(a: string, b: string): number {
@@ -290,8 +285,11 @@ export function sparesOf(
   );
   const formats = present.filter(({ nodeId }) => holders.has(nodeId)).map(({ format }) => format);
   const needed = Math.min(FORMATS.at(-1)!.format, ...formats);
+  const placed = new Set(
+    sets.flatMap(({ members, learners }) => members.concat(learners)).map(({ nodeId }) => nodeId),
+  );
   return emptyNodes(
-    present.filter(({ nodeId, format }) => format >= needed && setOf(sets, nodeId) === undefined),
+    present.filter(({ nodeId, format }) => format >= needed && !placed.has(nodeId)),
   );
 }
 
@@ -316,9 +314,8 @@ export function setOf(
   sets: readonly ReplicaSetDocument[],
   nodeId: string,
 ): ReplicaSetDocument | undefined {
-  return sets.find(({ members, learners }) =>
-    [...members, ...learners].some((each) => each.nodeId === nodeId),
-  );
+  const isNode = (each: NodeLife) => each.nodeId === nodeId;
+  return sets.find(({ members, learners }) => members.some(isNode) || learners.some(isNode));
 }
 
 /**

@@ -51,7 +51,7 @@ export interface TopologyReaderOptions {
   readonly node: NodeDocument;
   readonly topology: CurrentTopology;
   /**
-   * Called with the addresses of all other nodes' peer ports for each new topology. A node that is neither present nor in a
+   * Called with the addresses of all other nodes' peer ports when they may have changed. A node that is neither present nor in a
    * set is left out, since it may be gone for good.
    */
   onAddresses(addresses: ReadonlyMap<string, PeerEndpoint>): void;
@@ -70,6 +70,8 @@ export class TopologyReader {
   /** The newest document of each set, by id. */
   #sets = new Map<string, FoundDocument<ReplicaSetDocument>>();
   #nodes: readonly NodeDocument[] = [];
+  /** Those with an address; undefined from a change of the nodes until the next topology. Most topologies differ only in sets. */
+  #addressed: readonly NodeDocument[] | undefined = undefined;
   #places: ReadonlyMap<string, NodePlace> = new Map();
   #present: ReadonlySet<string> = new Set();
   #priorities: ReadonlyMap<string, number> = new Map();
@@ -232,6 +234,7 @@ export class TopologyReader {
       .map(({ document }) => document)
       .filter(({ id }) => id !== node.id);
     this.#nodes = [node, ...others];
+    this.#addressed = undefined;
     this.#places = placesOf(this.#nodes, this.#nodeFolder.names);
     this.#publishSoon();
   }
@@ -240,6 +243,7 @@ export class TopologyReader {
     // This node is present even without a session.
     this.#present = new Set([...this.#presenceFolder.ids, this.#options.node.id]);
     this.#priorities = prioritiesOf(this.#presenceFolder.names);
+    this.#addressed = undefined;
     this.#publishSoon();
   }
 
@@ -260,28 +264,29 @@ export class TopologyReader {
     // serves does not apply this to its own slots: it would answer for them. Other nodes only forward commands, so it is
     // safe.
     const ownSetId = this.#servedEpoch === undefined ? undefined : this.#ownSetId;
+    const hasSameNodes = this.#addressed !== undefined;
+    this.#addressed ??= nodesWithAddress(this.#nodes, this.#present);
+    const nodes = this.#addressed;
     topology.update(
       topologyOf({
         version: topology.value.version + 1,
         sets: [...this.#sets.values()].map(({ document }) => this.#shown(document)),
-        nodes: nodesWithAddress(this.#nodes, this.#present),
+        nodes,
         present: this.#present,
         places: this.#places,
         priorities: this.#priorities,
         past: { topology: topology.value, ownSetId },
       }),
     );
-    this.#tellAddresses();
-    this.#tellPredecessors();
+    const gone = this.#nodes.filter(({ id }) => !this.#present.has(id));
+    if (!hasSameNodes || gone.length > 0) this.#tellAddresses(nodes);
+    this.#tellPredecessors(gone);
   }
 
-  #tellAddresses(): void {
+  #tellAddresses(nodes: readonly NodeDocument[]): void {
     const { node, topology, onAddresses } = this.#options;
     const addresses = new Map<string, PeerEndpoint>();
-    for (const { id, host, hostname, peerPort, tlsPeerPort } of nodesWithAddress(
-      this.#nodes,
-      this.#present,
-    )) {
+    for (const { id, host, hostname, peerPort, tlsPeerPort } of nodes) {
       const isKnown = this.#present.has(id) || topology.value.setOf(id) !== undefined;
       if (isKnown && id !== node.id)
         addresses.set(id, { host, hostname, port: peerPort, tlsPort: tlsPeerPort });
@@ -289,7 +294,7 @@ export class TopologyReader {
     onAddresses(addresses);
   }
 
-  #tellPredecessors(): void {
+  #tellPredecessors(gone: readonly NodeDocument[]): void {
     const { node, onPredecessors } = this.#options;
     const isSuccessor = ({ host, hostname, port, peerPort }: NodeDocument) => {
       const isSameName = hostname !== "" && hostname === node.hostname;
@@ -300,7 +305,6 @@ export class TopologyReader {
       [...this.#sets.values()].some(({ document }) =>
         document.members.some(({ nodeId }) => nodeId === id),
       );
-    const gone = this.#nodes.filter(({ id }) => !this.#present.has(id));
     const ids = gone.filter(isSuccessor).map(({ id }) => id);
     onPredecessors(ids.filter((id) => !isMember(id)));
   }

@@ -32,7 +32,9 @@ function start(full: Set<string>, durable: Readonly<Record<string, number>>, las
     document: { members: ["w", ...replicas].map((nodeId) => ({ nodeId, incarnation: 1 })) },
     member: { isServing: true, status: () => ({ peers }) },
     store: { housekeeping },
-    topology: new CurrentTopology(new Topology(1, [{ ...set, ...shape }], undefined, [], layout)),
+    topology: new CurrentTopology(
+      new Topology(1, [{ ...set, ...shape }], undefined, [], () => layout),
+    ),
     handOver: (successor: string) => Promise.resolve(handovers.push(successor) > 0),
   };
   const handover = new FullDiskHandover({
