@@ -18,6 +18,7 @@ import { segmentRecordsMax } from "../lsm/memtable/memory-segment.ts";
 import { Memtable } from "../lsm/memtable/memtable.ts";
 import { FindStatus } from "../lsm/table/table-reader.ts";
 import { Log } from "../wal/log.ts";
+import { markedIndex } from "../wal/log-marks.ts";
 import { type Arena, ArenaPool } from "../wal/segment.ts";
 import { finishInstallation } from "./directory/checkpoint-staging.ts";
 import { openIdentity, raiseFormat } from "./directory/identity.ts";
@@ -33,7 +34,7 @@ import { Segments, type SegmentsParts } from "./log/segments.ts";
 import { decodeSlotMoves, SlotMoves } from "./log/slot-moves.ts";
 import { WideUnits } from "./log/wide-units.ts";
 import { type OpenIndexes, Store } from "./store.ts";
-import type { ReplicationStart, StoreOptions } from "./store-options.ts";
+import type { StoreOptions } from "./store-options.ts";
 import type { StoreParts } from "./store-parts.ts";
 import { applyEntry } from "./types/collections/apply-patch.ts";
 import { LOST_ROOT } from "./types/collections/root.ts";
@@ -97,7 +98,7 @@ export async function openStore(options: OpeningOptions): Promise<OpenedStore> {
     durableSequence: options.replication === undefined ? 0 : lsm.flushedSequence,
     takeArena: (bytes) => takeArena(segments, lsm, replica, bytes),
     giveArena: (arena) => pool.give(arena),
-    ...recoveryTarget({ segments, lsm, replay }, replica, options.replication),
+    ...recoveryTarget({ segments, lsm, replay }, replica, options),
     onProgress: (done, total) => options.onRecovering(done, total),
   });
   const onFormat = (format: number) => {
@@ -252,7 +253,7 @@ interface RecoveryParts {
 function recoveryTarget(
   { segments, lsm, replay }: RecoveryParts,
   replica: ReplicaLog | undefined,
-  start: ReplicationStart | undefined,
+  { fileSystem, directory, replication }: StoreOptions,
 ): Pick<RecoveryEffects, "beginSegment" | "replay" | "lostEdit" | "onAccepted"> {
   const tables = { lostEdit: lsm.lostEdit, onAccepted: () => lsm.begin() };
   if (replica === undefined) {
@@ -263,7 +264,8 @@ function recoveryTarget(
     };
   }
   const { committedSequence } = lsm;
-  let committed = start?.commitIndex ?? 0;
+  const marked = markedIndex(fileSystem.list(`${directory}/wal`), "COMMITTED");
+  let committed = Math.max(replication?.commitIndex ?? 0, marked);
   let isFirst = true;
   return {
     ...tables,

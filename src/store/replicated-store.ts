@@ -154,7 +154,7 @@ export class ReplicatedStore {
     const { log, segments } = this.#opened.parts;
     const { arenas } = segments;
     await abandon(this.store);
-    const isRenewed = checkpoint.keepLog(log.segments);
+    const isRenewed = checkpoint.keepLog(log.segments, commitIndex);
     if (isRenewed) checkpoint.install();
     else discardStaged(this.#options.fileSystem, this.#options.directory);
     await untilRoom(this.#options);

@@ -17,7 +17,8 @@
  *        8     4  magic          "dkvC"
  *       12     1  type           index in TYPES
  *       13     1  version        1
- *       14     2  zero
+ *       14     1  lost keys      1 in an offer with hasLostKeys, else 0. Nodes up to 0.9.0 log and drop such an offer
+ *       15     1  zero
  *       16     8  bytes checksum XXH64 of a chunk's bytes, else 0
  *       24     …  the fields in the order below: numbers are varints, runs as in epoch-table.ts
  *
@@ -60,6 +61,8 @@ export interface CheckpointOffer {
   readonly logBytes: number;
   /** Bytes of all files. */
   readonly bytes: number;
+  /** See CheckpointFacts. */
+  readonly hasLostKeys?: boolean | undefined;
 }
 
 /** `file` is a number: manifest, log, then the tables in the order of the manifest. */
@@ -111,6 +114,7 @@ export function encodeCheckpoint(message: CheckpointMessage): Uint8Array[] {
   view.setUint32(8, MAGIC, true);
   head[12] = TYPES.indexOf(message.type);
   head[13] = VERSION;
+  if (message.type === "offer" && message.hasLostKeys) head[14] = 1;
   if (message.type === "chunk") writeChecksum(message.bytes, head, 16);
   let at = HEAD_BYTES;
   for (const value of numbers) at = writeVarint(head, at, value);
@@ -143,7 +147,7 @@ export function decodeCheckpoint(parts: readonly Uint8Array[]): CheckpointMessag
     return undefined;
   const view = new DataView(head.buffer, head.byteOffset, head.length);
   if (view.getUint32(8, true) !== MAGIC || head[13] !== VERSION) return undefined;
-  if (head[14] !== 0 || head[15] !== 0) return undefined;
+  if (head[14]! > 1 || head[15] !== 0) return undefined;
   if (!checksumMatches(head.subarray(CHECKSUM_BYTES), head, 0)) return undefined;
   const type = TYPES[head[12]!];
   if (type === undefined || parts.length !== (type === "chunk" ? 2 : 1)) return undefined;
@@ -153,7 +157,12 @@ export function decodeCheckpoint(parts: readonly Uint8Array[]): CheckpointMessag
     return undefined;
   const reader = new FieldReader(head, HEAD_BYTES, head.length);
   const message = readFields(type, reader, bytes);
-  return reader.isDone && message !== undefined && isWellFormed(message) ? message : undefined;
+  if (!reader.isDone || message === undefined || !isWellFormed(message)) return undefined;
+  return head[14] === 0 ? message : withLostKeys(message);
+}
+
+function withLostKeys(message: CheckpointMessage): CheckpointOffer | undefined {
+  return message.type === "offer" ? { ...message, hasLostKeys: true } : undefined;
 }
 
 /** Reads the fields. The order of the properties below is the order of the fields. */

@@ -64,7 +64,7 @@ export interface CheckpointReceiverOptions {
   readonly directory: string;
   readonly clock: Clock;
   readonly logger: Logger;
-  readonly renewal: Pick<Renewal, "onBegun" | "takes" | "tick">;
+  readonly renewal: Pick<Renewal, "onBegun" | "onRefused" | "takes" | "tick">;
   /** Bytes in one request. */
   readonly chunkBytes: number;
   /** Disk space that must stay free. */
@@ -177,6 +177,7 @@ export class CheckpointReceiver {
 
   #refuse(from: string, { id, bytes }: CheckpointOffer, refusal: CopyRefusal): void {
     this.refusal = refusal;
+    this.#options.renewal.onRefused(bytes + this.#options.spareDiskBytes());
     const fields = { node: from, bytes, lackingBytes: refusal.lackingBytes };
     this.#options.logger.warn(fields, `a checkpoint is not taken: ${REFUSALS[refusal.reason]}`);
     this.#sendEnd(from, id, "failed");

@@ -225,11 +225,11 @@ export class CheckpointSender {
       this.#end("the node cannot read it");
       return;
     }
-    const { seed, runs, last, bytes, files } = checkpoint;
+    const { seed, runs, last, bytes, files, hasLostKeys } = checkpoint;
     const [manifest, log] = files;
     const epoch = this.#options.member()!.epoch;
     const sizes = { manifestBytes: manifest!.bytes, logBytes: log!.bytes, bytes };
-    const offer = { type: "offer", id, epoch, seed, runs, last, ...sizes } as const;
+    const offer = { type: "offer", id, epoch, seed, runs, last, hasLostKeys, ...sizes } as const;
     this.#options.send(to, encodeCheckpoint(offer), () => undefined);
   }
 

@@ -109,7 +109,6 @@ export class Checkpoints {
 
   /** Offers `node` a checkpoint. Repeated calls do no harm. */
   offer(node: string): void {
-    if (this.#renewal.withholdsCopies) return;
     this.#sender.offer(node);
     this.#onOffer?.();
   }

@@ -15,7 +15,7 @@ import type { SetMember } from "../member/set-member.ts";
 import type { StoreLog } from "../member/store-log.ts";
 import type { CheckpointOffer } from "./checkpoint-codec.ts";
 
-/** The pause after a want. It doubles with each transfer, so that a disk which keeps failing does not keep the writer copying. */
+/** The pause after a want. It doubles with each offer, so that a disk which keeps failing does not keep the writer copying. */
 const PAUSE_MS_MIN = 10_000;
 const PAUSE_MS_MAX = 3_600_000;
 const WANTS =
@@ -39,6 +39,8 @@ export class Renewal {
   #pauseMs = PAUSE_MS_MIN;
   /** When the last want was sent, or a transfer was last seen. */
   #activeMs = Number.NEGATIVE_INFINITY;
+  /** The free space that the last offer needed, if it was refused. */
+  #neededBytes = Number.POSITIVE_INFINITY;
 
   constructor(options: RenewalOptions) {
     this.#options = options;
@@ -46,11 +48,6 @@ export class Renewal {
 
   get #health() {
     return this.#options.log.store.housekeeping.health;
-  }
-
-  /** True if a copy from here would hide lost keys behind valid checksums, while another member may still have them. */
-  get withholdsCopies(): boolean {
-    return this.#health.hasLostKeys && this.#options.member()?.status().successor !== undefined;
   }
 
   /** Has a table verified that a copy has failed with. */
@@ -75,6 +72,14 @@ export class Renewal {
   /** Called when a transfer to this node begins. */
   onBegun(): void {
     if (this.#isKeepingLog) this.#pauseMs = Math.min(PAUSE_MS_MAX, 2 * this.#pauseMs);
+  }
+
+  /** Called when this node has refused an offer, which needs `neededBytes` of free space. Each want costs the writer a flush. */
+  onRefused(neededBytes: number): void {
+    if (!this.#isKeepingLog) return;
+    this.#pauseMs = Math.min(PAUSE_MS_MAX, 2 * this.#pauseMs);
+    this.#neededBytes = neededBytes;
+    this.releaseLog();
   }
 
   /** Called when the store is about to be left. It keeps its log until it is closed. */
@@ -110,7 +115,9 @@ export class Renewal {
     const { clock, log, logger, sendWant } = this.#options;
     const { writer, commit } = member.status();
     const idleMs = clock.monotonicMs() - this.#activeMs;
-    if (writer === undefined || idleMs < this.#pauseMs) return;
+    if (log.store.housekeeping.disk.unusedBytes >= this.#neededBytes) this.#pauseMs = PAUSE_MS_MIN;
+    if (writer === undefined || log.isFull || idleMs < this.#pauseMs) return;
+    this.#neededBytes = Number.POSITIVE_INFINITY;
     if (idleMs > 2 * PAUSE_MS_MAX) this.#pauseMs = PAUSE_MS_MIN;
     if (!this.#isKeepingLog) logger.warn({ writer }, WANTS);
     this.#isKeepingLog = true;

@@ -599,6 +599,11 @@ export class ClusterNode {
           if (!this.#isStopped) this.#beginTerm(setId, member);
           events.onServe(epoch);
         },
+        onFollow: () => {
+          // A copy may inherit lost keys. Its writer would hand over to this node before the next look at the disk.
+          if (this.store.housekeeping.health.hasLostKeys) this.candidacy.setSick(true);
+          events.onFollow();
+        },
         onPause: () => {
           this.#isHandingOver = true;
           events.onPause();

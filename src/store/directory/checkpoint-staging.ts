@@ -23,6 +23,7 @@ import { z } from "zod";
 import { xxh64 } from "../../base/bytes/checksum.ts";
 import { type File, type FileSystem, readSmallFile } from "../../base/disk/file-system.ts";
 import { CorruptionError, DiskFullError } from "../../base/errors.ts";
+import { LOST_MARK } from "../../lsm/corruption.ts";
 import { CURRENT, decodeManifest } from "../../lsm/manifest/manifest.ts";
 import type { TableMeta, VersionState } from "../../lsm/manifest/version-edit.ts";
 import { BlockCache } from "../../lsm/table/block-cache.ts";
@@ -40,6 +41,7 @@ import {
   SEGMENT_HEADER_BYTES,
   writeSegmentHeader,
 } from "../../wal/frame.ts";
+import { logMarkName } from "../../wal/log-marks.ts";
 import { type Segment, segmentFileName } from "../../wal/segment.ts";
 import { readSegmentFile } from "../log/segment-file.ts";
 import {
@@ -154,6 +156,7 @@ export class CheckpointStaging {
     const tables = state.levels.flat().filter((table) => !this.#verified.has(tableName(table)));
     for (const table of tables) yield* this.#checkTable(table);
     this.#removeIf((name) => name.startsWith(SOURCE));
+    if (facts.hasLostKeys) this.#mark(LOST_MARK);
     this.#writeNow(CURRENT, Buffer.from(`${CHECKPOINT_MANIFEST}\n`));
     new EpochRuns(facts.runs).keepBefore(this.#fileSystem, this.#staging, facts.last);
     this.#fileSystem.syncDirectory(this.#staging);
@@ -163,7 +166,7 @@ export class CheckpointStaging {
    * Puts the directory's own log in the place of the checkpoint's. Returns false if it does not continue the staged tables, or if the
    * disk has no room; the staging is of no use then. REQUIRES: as install(); `segments` are those of the closed log.
    */
-  keepLog(segments: readonly Segment[]): boolean {
+  keepLog(segments: readonly Segment[], commitIndex: number): boolean {
     const fileSystem = this.#fileSystem;
     const { arena, header, path } = readSegmentFile(
       fileSystem,
@@ -192,6 +195,7 @@ export class CheckpointStaging {
     fileSystem.remove(path);
     try {
       this.#writeNow(name, own.arena.bytes.subarray(0, SEGMENT_HEADER_BYTES + writtenEnd - start));
+      this.#mark(logMarkName("COMMITTED", commitIndex));
     } catch (error) {
       if (error instanceof DiskFullError) return false;
       throw error;
@@ -206,7 +210,7 @@ export class CheckpointStaging {
   /** The switch. REQUIRES: complete; nobody uses the directory's log and tables. */
   install(): void {
     const tables = new Set(this.tables().map(({ name }) => name));
-    tables.add(CURRENT).add(CHECKPOINT_MANIFEST);
+    tables.add(CURRENT).add(CHECKPOINT_MANIFEST).add(LOST_MARK);
     const names = this.#fileSystem.list(this.#staging);
     const files = names.map((name) => `${tables.has(name) ? TABLES : LOG}/${name}`);
     switchTo(this.#fileSystem, this.#directory, [...files, ...this.#keptFiles]);
@@ -288,6 +292,10 @@ export class CheckpointStaging {
     file.read(bytes, 0);
     file.close();
     return bytes;
+  }
+
+  #mark(name: string): void {
+    this.#fileSystem.open(`${this.#staging}/${name}`, "create").close();
   }
 
   #writeNow(name: string, bytes: Uint8Array): void {

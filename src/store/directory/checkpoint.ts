@@ -55,6 +55,8 @@ export interface CheckpointFacts {
   /** Epochs of all frames up to `last`, the frame that it holds. */
   readonly runs: readonly EpochRun[];
   readonly last: number;
+  /** The tables may store a key as lost, under a valid checksum. The copy then counts as corrupt, too. */
+  readonly hasLostKeys?: boolean | undefined;
 }
 
 export interface Checkpoint extends CheckpointFacts {
@@ -143,6 +145,7 @@ export async function captureCheckpoint(
   ];
   return {
     ...{ seed, last, files, release, releaseFile, heldTables },
+    hasLostKeys: lsm.corruption.hasLostKeys,
     runs: log.epochRuns.filter(({ first }) => first <= last),
     bytes: files.reduce((sum, { bytes }) => sum + bytes, 0),
     read: async (file, offset, into) => {

@@ -36,6 +36,7 @@ import {
   type SegmentHeader,
 } from "../../wal/frame.ts";
 import { LOG_START } from "../../wal/log.ts";
+import { removeLogMarks } from "../../wal/log-marks.ts";
 import {
   type Arena,
   type LogPosition,
@@ -157,6 +158,7 @@ class Recovery {
     }
     for (const name of all) if (!names.includes(name)) fileSystem.remove(`${directory}/${name}`);
     fileSystem.syncDirectory(directory);
+    removeLogMarks(fileSystem, directory);
     return {
       position: this.#position(),
       segments: this.#segments,

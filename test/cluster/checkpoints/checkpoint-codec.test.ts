@@ -23,6 +23,7 @@ const OFFER: CheckpointOffer = {
 const BYTES = Uint8Array.from({ length: 100 }, (_, at) => at);
 const MESSAGES: readonly CheckpointMessage[] = [
   OFFER,
+  { ...OFFER, hasLostKeys: true },
   { type: "fetch", id: 1, file: 3, offset: 2 ** 33, length: CHUNK_BYTES_MAX },
   { type: "chunk", id: 1, file: 3, offset: 0, bytes: BYTES },
   { type: "end", id: 1, outcome: "installed" },

@@ -1,5 +1,7 @@
 /** A replica set with disks that hang or return wrong bits, in simulated time. */
 import { describe, expect, spyOn, test } from "bun:test";
+import { CheckpointSender } from "../../../src/cluster/checkpoints/checkpoint-sender.ts";
+import { ArenaPool } from "../../../src/wal/segment.ts";
 import { look } from "../../sim/cluster/store-contents.ts";
 import type { Machine } from "../../sim/scale/large-cluster.ts";
 import { partsOf } from "../../support/store-parts.ts";
@@ -155,7 +157,7 @@ describe("corrupt data", () => {
     set.expectWhole();
   });
 
-  test("on all nodes makes none hand over or drop anything, and a lost key is not copied", () => {
+  test("on all nodes makes none hand over or drop anything, and a new node inherits the mark of a lost key", () => {
     const set = new SickSet();
     const { writer, replicas } = set;
     const epoch = epochOf(set);
@@ -165,12 +167,50 @@ describe("corrupt data", () => {
     set.runFor(210);
     lose(writer);
     set.runFor(2000);
+    expect(writer.node!.checkpoints.begunCount).toBe(0);
     set.switchOff(replicas[0]!);
     replicas[0]!.process.disk.wipe();
     replicas[0]!.process.boot();
     set.runFor(12_000);
-    expect(writer.node!.member!.status().peers.map(({ state }) => state)).toContain("checkpoint");
-    expect([epochOf(set), writer.node!.checkpoints.begunCount]).toEqual([epoch, 0]);
+    expect([epochOf(set), writer.node!.checkpoints.begunCount]).toEqual([epoch, 1]);
+    expect(replicas[0]!.node!.member!.status().isMember).toBe(true);
+    expect(set.machines.map((each) => healthOf(each).hasLostKeys)).toEqual([true, true, true]);
+    writer.process.life!.fileSystem.remove("/data/tables/LOST");
+    set.expectWhole();
+  });
+
+  test("is replaced within the replica's memory, even if that is killed while it replays its log", () => {
+    const set = new SickSet({ syncPolicy: "everysec" });
+    const sick = set.replicas[0]!;
+    const { process } = sick;
+    const renew = spyOn(sick.node!.member!, "renew").mockReturnValue(false);
+    set.corrupt(sick);
+    set.runUntil("a complete copy", () => renew.mock.calls.length > 0);
+    set.write(200);
+    renew.mockRestore();
+    const hasFile = (part: string) => [...process.disk.image().keys()].join().includes(part);
+    set.runUntil("the switch", () => !hasFile(".corrupt"));
+    process.crash("kill");
+    sick.node = undefined;
+    using extend = spyOn(ArenaPool.prototype, "extend");
+    process.boot();
+    set.expectWhole();
+    expect([extend.mock.calls.length, hasFile("COMMITTED")]).toEqual([0, false]);
+  });
+
+  test("at a replica without room for a copy is asked for ever more rarely, and soon after there is room", () => {
+    const set = new SickSet();
+    const sick = set.replicas[0]!;
+    const { disk } = sick.process;
+    disk.foreignBytes = disk.freeBytes - 300_000;
+    using offer = spyOn(CheckpointSender.prototype, "offer");
+    set.corrupt(sick);
+    set.runFor(35_000);
+    expect(offer).toHaveBeenCalledTimes(2);
+    expect(partsOf(sick.node!.store).log.kept.copy.retention).toBeUndefined();
+    disk.foreignBytes = 0;
+    set.runUntil("sound tables", () => !healthOf(sick).isCorrupt, 5000);
+    set.expectWhole();
   });
 
   test("at a writer that has to keep its role is offered to no corrupt replica", () => {
@@ -197,6 +237,9 @@ describe("corrupt data", () => {
     set.runFor(50);
     renew.mockRestore();
     set.runUntil("its end", () => sick.node!.checkpoints.receiving === undefined, 10_000);
+    using offer = spyOn(CheckpointSender.prototype, "offer");
+    set.runFor(22_000);
+    expect(offer).not.toHaveBeenCalled();
     disk.foreignBytes = 0;
     set.expectWhole();
   });
