@@ -2,7 +2,7 @@
  * Knows whether the tables are corrupt. A reader that meets damage only makes its table a suspect; the Worker then reads all of it.
  *
  *     suspect ──► verified ─┬─► sound: merges take the table again
- *                           └─► corrupt, until the table is gone
+ *                           └─► corrupt, until the table is gone or a later read finds it sound
  *
  * Empty files beside the tables keep this across restarts. They need no block, and a copy that replaces the tables removes them.
  *
@@ -20,6 +20,8 @@ import type { TableStore } from "./versions/table-store.ts";
 
 export const LOST_MARK = "LOST";
 const CORRUPT_SUFFIX = ".corrupt";
+/** A fault may pass, so corrupt tables are read again. The pause doubles, since a bad sector can hold the Worker for seconds. */
+const REVIEW_SECONDS_MIN = 60;
 
 /** Returns the id of the table that a file of this name marks as corrupt. */
 export function markedIdOf(name: string): number | undefined {
@@ -30,12 +32,14 @@ export class Corruption {
   readonly #options: LsmOptions;
   readonly #tables: TableStore;
   readonly #onSound: (tableId: number) => void;
-  /** Corrupt tables by id; false for a mark that has not been verified since the start. */
+  /** Corrupt tables by id; false for one that is to be verified again. */
   readonly #corrupt = new Map<number, boolean>();
   /** Paths of marks that the disk had no room for. */
   readonly #unwritten = new Set<string>();
   readonly #lostPath: string;
   #isClosed = false;
+  /** The time for which some table has been corrupt. */
+  #corruptSeconds = 0;
   hasLostKeys: boolean;
   /** Undefined unless a table is being read. Never rejects. */
   running: Promise<void> | undefined = undefined;
@@ -48,11 +52,19 @@ export class Corruption {
     this.#lostPath = `${directory}/${LOST_MARK}`;
     const names = fileSystem.list(directory);
     this.hasLostKeys = names.includes(LOST_MARK);
-    for (const id of names.map(markedIdOf)) {
-      if (id === undefined) continue;
-      this.#corrupt.set(id, false);
-      tables.suspects.add(id);
-    }
+    for (const id of names.map(markedIdOf)) if (id !== undefined) this.#review(id);
+  }
+
+  #review(id: number): void {
+    this.#corrupt.set(id, false);
+    this.#tables.suspects.add(id);
+  }
+
+  #reviewIfDue(): void {
+    this.#corruptSeconds = this.#corrupt.size === 0 ? 0 : this.#corruptSeconds + 1;
+    const doublings = Math.log2(this.#corruptSeconds / REVIEW_SECONDS_MIN);
+    if (doublings >= 0 && Number.isInteger(doublings))
+      for (const id of this.#corrupt.keys()) this.#review(id);
   }
 
   get tableCount(): number {
@@ -90,6 +102,7 @@ export class Corruption {
     // An operator removes the mark after the keys have been deleted or restored.
     this.hasLostKeys &&=
       this.#unwritten.has(this.#lostPath) || this.#options.fileSystem.exists(this.#lostPath);
+    this.#reviewIfDue();
     for (const [id, isVerified] of this.#corrupt) if (isVerified) this.#tables.suspects.delete(id);
     if (this.running === undefined && this.#tables.suspects.size > 0)
       this.#start(() => this.#judgeSuspects());
@@ -150,7 +163,8 @@ export class Corruption {
     const { executor, directory } = this.#options;
     const release = this.#tables.retain([table]);
     try {
-      await executor.run({ kind: "verify", directory, table, start, end });
+      const isSuspect = this.#tables.suspects.has(table.id);
+      await executor.run({ kind: "verify", directory, table, isSuspect, start, end });
       return undefined;
     } catch (error) {
       if (error instanceof CorruptionError) return error;

@@ -35,6 +35,7 @@ import {
   type VersionState,
 } from "./manifest/version-edit.ts";
 import { bytesOfSources, type FlushSource, logBytesOf } from "./memtable/flush-source.ts";
+import { Recount } from "./recount.ts";
 import type { BlockCache } from "./table/block-cache.ts";
 import type { ReadPace } from "./table/read-pace.ts";
 import { TableLayout } from "./table/table-layout.ts";
@@ -96,6 +97,7 @@ export class Lsm {
   readonly debt: MergeDebt;
   readonly sweeps: TableSweeps;
   readonly corruption: Corruption;
+  readonly recount: Recount;
   readonly farParts: FarParts;
   #surveying: Promise<void> | undefined = undefined;
   /** Positions at which all new tables are cut, so that each merge takes a small part of the data. */
@@ -131,6 +133,7 @@ export class Lsm {
     this.#baseCounts = countsOf(this.#tables.state);
     this.#deletions.setCommitted(this.#tables.state.rangeDeletions);
     this.corruption = new Corruption(options, this.#tables, (id) => this.#compactor.pardon(id));
+    this.recount = new Recount(options, this.#tables, this.corruption);
     const onDamage = (error: CorruptionError) => this.noteDamage(error);
     this.sweeps = new TableSweeps({ ...options, onDamage }, this.#tuning, this.#tables);
     this.farParts = new FarParts({
@@ -430,7 +433,8 @@ export class Lsm {
         progress: this.#flushProgress,
       });
       if (result === undefined) return false;
-      for (const id of result.damagedIds ?? []) this.#tables.suspects.add(id);
+      this.#noteUnread(result, sources);
+      this.recount.correct(result);
       await this.#tables.apply((current) =>
         this.#flushEdit(current, result, { knownDeltas, flushedSequence }),
       );
@@ -453,11 +457,24 @@ export class Lsm {
    * where there are many tables; flushes go on.
    */
   async resolveCounts(sources: readonly FlushSource[]): Promise<Float64Array[]> {
-    const { deltas, bytesRead } = await this.#resolve(sources, false);
+    const result = await this.#resolve(sources, false);
+    const { deltas, bytesRead } = result;
+    this.#noteUnread(result, sources);
     this.countBytesRead += bytesRead;
     return sources.map((_, index) =>
       deltas.subarray(index * STORED_SLOT_COUNT, (index + 1) * STORED_SLOT_COUNT),
     );
+  }
+
+  /** Acts on the damage that a count of `sources` has met. */
+  #noteUnread(
+    { damagedIds = [], hasGuessed }: StorageResult,
+    sources: readonly FlushSource[],
+  ): void {
+    for (const id of damagedIds) this.#tables.suspects.add(id);
+    if (!hasGuessed) return;
+    const { firstSequence, recordCount } = sources.at(-1)!;
+    this.recount.noteGuess(firstSequence + recordCount);
   }
 
   /** About how many bytes of tables could go if the sources were flushed. As resolveCounts(). */
@@ -492,6 +509,7 @@ export class Lsm {
     this.#isResting = space === "resting";
     this.#compactor.maintain(space);
     this.corruption.maintain();
+    if (!this.#flushing) this.recount.maintain(this.#tuning.targetTableBytes);
     this.#surveyFarParts();
   }
 
@@ -574,6 +592,7 @@ export class Lsm {
       this.#compactor.close(),
       this.sweeps.running,
       this.corruption.close(),
+      this.recount.close(),
       this.#surveying,
     ]);
     // The executor is told of tables that the last edits take away.

@@ -20,7 +20,8 @@ import {
 } from "../process/spare-descriptors.ts";
 import { showProgress } from "../progress.ts";
 import { DirectReads } from "./direct-reads.ts";
-import { type Cached, PageResidence, readCached } from "./page-cache.ts";
+import { type Cached, dropCached, PageResidence, readCached } from "./page-cache.ts";
+import { readUncached } from "./uncached-reads.ts";
 
 export type OpenMode = "read" | "create" | "read-write";
 
@@ -31,6 +32,10 @@ export interface File {
   readAsync(into: Uint8Array, position: number): Promise<number>;
   /** Fills `into` if that needs no wait for the disk. */
   readCached?(into: Uint8Array, position: number): Cached;
+  /** As read(), but past the page cache if the file system allows that. */
+  readUncached?(into: Uint8Array, position: number): number;
+  /** Makes later reads take their bytes from the disk again. */
+  dropCached?(): void;
   /** Writes all bytes or throws. */
   write(bytes: Uint8Array, position: number): void;
   /** Calls fdatasync(2). A failure is final and never retried. */
@@ -134,6 +139,18 @@ class DiskFile implements File {
       this.#onNoWaitRefused();
     }
     return this.#residence.probe(position, into.length);
+  }
+
+  readUncached(into: Uint8Array, position: number): number {
+    const outcome = readUncached(this.path, into, position);
+    if (outcome === "read") return into.length;
+    // Some file systems fail only direct reads, so an ordinary one decides.
+    if (outcome === "bad sector") this.dropCached();
+    return this.read(into, position);
+  }
+
+  dropCached(): void {
+    dropCached(this.#descriptor);
   }
 
   readAsync(into: Uint8Array, position: number): Promise<number> {

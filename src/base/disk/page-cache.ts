@@ -24,6 +24,7 @@ const vectorAddress = ptr(vector);
 const PROT_NONE = 0;
 const MAP_SHARED = 1;
 const FADV_WILLNEED = 3;
+const FADV_DONTNEED = 4;
 /** A byte for each page of a read. The longest block has fewer pages. */
 const residence = new Uint8Array(new ArrayBuffer(256));
 
@@ -55,6 +56,13 @@ export const readCached = (
   const errno = count >= 0 ? Errno.EAGAIN : lastErrno();
   if (errno === Errno.EAGAIN) return Cached.ABSENT;
   return errno === Errno.EOPNOTSUPP ? undefined : Cached.UNKNOWN;
+};
+
+/** Drops the clean pages of a file from the page cache. */
+export const dropCached = (descriptor: number): void => {
+  if (!IS_LINUX) return;
+  library ??= load();
+  library.posix_fadvise(descriptor, 0, 0, FADV_DONTNEED);
 };
 
 /** Tells which pages of a file the page cache lacks. The mapping is never accessed, so it takes no memory. */

@@ -98,6 +98,19 @@ export class TableFile {
     }
   }
 
+  readUncached(into: Uint8Array, position: number): number {
+    try {
+      const file = this.#opened();
+      return file.readUncached?.(into, position) ?? file.read(into, position);
+    } catch (error) {
+      throw this.#errorOf(error, position);
+    }
+  }
+
+  dropCached(): void {
+    this.#opened().dropCached?.();
+  }
+
   readCached(into: Uint8Array, position: number): Cached {
     return this.#opened().readCached?.(into, position) ?? Cached.UNKNOWN;
   }

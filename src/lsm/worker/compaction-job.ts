@@ -64,7 +64,7 @@ export function* runCompaction(job: CompactionJob, pool: TablePool): JobSteps {
 }
 
 /** Readers for one pass over each table; the pool's may be closed between two steps of a merge. */
-class ScanReaders {
+export class ScanReaders {
   readonly #pool: TablePool;
   readonly #directory: string;
   /** By run: the reader of the table that is being read. */

@@ -6,6 +6,7 @@
  * Columns are read when first needed and dropped when the keys have passed their table.
  *
  * Damage stops no count: blocks stand in for a column, and a column for a block. If neither can be read, older tables decide.
+ * Such a guess is corrected later (../recount.ts).
  */
 import { CorruptionError } from "../../base/errors.ts";
 import {
@@ -54,6 +55,8 @@ export class CountResolver {
   bytesRead = 0;
   /** The tables of which a part could not be read. */
   readonly damagedIds = new Set<number>();
+  /** True if holdsLive() has lacked a block that it needed. */
+  hasGuessed = false;
   readonly #mayReadBlocks: boolean;
   readonly #query = emptyQuery();
   readonly #found = new RecordView();
@@ -144,10 +147,12 @@ export class CountResolver {
     this.bytesRead += BLOCK_COST_BYTES;
     try {
       const status = this.#reader(run, table)?.find(this.#query, this.#found);
+      this.hasGuessed ||= status === undefined;
       if (status !== FindStatus.FOUND) return undefined;
       return isLiveType(this.#found.type) && !this.hides(this.#found);
     } catch (error) {
       this.#noteDamage(error, table);
+      this.hasGuessed = true;
       // Writes go on where a block is damaged: the fingerprints are nearly always right.
       const state = this.#stateOf(run, fingerprint, KeyState.UNKNOWN);
       return state === KeyState.UNKNOWN ? undefined : state !== KeyState.DEAD;

@@ -53,13 +53,14 @@ export function* runFlush(job: FlushJob, pool: TablePool): JobSteps {
   const deltas = new Float64Array(STORED_SLOT_COUNT);
   let finished = false;
   try {
-    const { written, damagedIds } = yield* write(job, pool, { sorted, writer, deltas, replaced });
+    const { written, resolver } = yield* write(job, pool, { sorted, writer, deltas, replaced });
     const tables = writer.finish();
     finished = true;
     return {
       ...EMPTY_RESULT,
       tables,
-      damagedIds,
+      damagedIds: [...resolver.damagedIds],
+      hasGuessed: resolver.hasGuessed,
       deltas,
       rangeDeletions: sorted.rangeDeletions,
       bytesWritten: tables.reduce((sum, table) => sum + table.bytes, 0),
@@ -79,12 +80,12 @@ interface FlushState {
   readonly replaced: ReplacedBytes;
 }
 
-/** Returns the number of records written, and the tables in which it has met damage. */
+/** Returns the number of records written, and the resolver, which knows of damage. */
 function* write(
   job: FlushJob,
   pool: TablePool,
   state: FlushState,
-): Generator<number, { written: number; damagedIds: number[] }, void> {
+): Generator<number, { written: number; resolver: CountResolver }, void> {
   const { sorted, writer, deltas } = state;
   const hidden = hiddenBelow([...job.rangeDeletions, ...sorted.rangeDeletions]);
   const tables = new CountResolver({
@@ -120,7 +121,7 @@ function* write(
     sliceBytes += record.valueEnd - record.valueStart + record.keyEnd - record.keyStart;
   }
   job.progress?.fill(1);
-  return { written, damagedIds: [...tables.damagedIds] };
+  return { written, resolver: tables };
 }
 
 /** Finds out what the newest records of keys have replaced in tables. */
@@ -241,6 +242,8 @@ export function* runResolve(job: ResolveJob, pool: TablePool): JobSteps {
   return {
     ...EMPTY_RESULT,
     bytesRead: tables.bytesRead,
+    damagedIds: [...tables.damagedIds],
+    hasGuessed: tables.hasGuessed,
     deltas,
     rangeDeletions: sorted.rangeDeletions,
     replacedBytes: replaced.total,

@@ -9,6 +9,7 @@
 import type { FileSystem } from "../../base/disk/file-system.ts";
 import { runCompaction } from "./compaction-job.ts";
 import { runFlush, runResolve } from "./flush-job.ts";
+import { runRecount } from "./recount-job.ts";
 import {
   EMPTY_RESULT,
   type ForgetJob,
@@ -68,7 +69,7 @@ export class JobRunner {
       mergeShare,
     };
     if (job.kind === "resolve" && !job.withReplaced) this.#keyCounts.push(task);
-    else if (["resolve", "sweep", "victims", "verify"].includes(job.kind))
+    else if (["resolve", "sweep", "victims", "verify", "recount"].includes(job.kind))
       this.#counting.push(task);
     else (isLong ? this.#long : this.#short).push(task);
   }
@@ -152,6 +153,8 @@ function start(job: StorageJob, pool: TablePool): JobSteps {
       return runVictims(job, pool);
     case "verify":
       return runVerify(job, pool);
+    case "recount":
+      return runRecount(job, pool);
     case "forget":
       return runForget(job, pool);
   }

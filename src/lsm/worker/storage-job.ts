@@ -8,6 +8,7 @@
  *   sweep     reports the keys of tables that have expired
  *   victims   reports keys to evict
  *   verify    reads a part of a table, and fails if a checksum is wrong
+ *   recount   counts the keys of some slots by their records
  *   forget    closes tables that no later job names
  *
  * A job changes nothing but files with ids that it was given; what becomes of them the caller decides.
@@ -135,9 +136,22 @@ export interface VerifyJob {
   readonly kind: "verify";
   readonly directory: string;
   readonly table: TableMeta;
+  readonly isSuspect: boolean;
   /** The bytes [start, end) of its file. */
   readonly start: number;
   readonly end: number;
+}
+
+export interface RecountJob {
+  readonly kind: "recount";
+  readonly directory: string;
+  readonly levels: readonly (readonly TableMeta[])[];
+  readonly rangeDeletions: readonly RangeDeletion[];
+  readonly firstSlot: number;
+  /** The job ends with the slot in which it has read this much. */
+  readonly bytes: number;
+  /** Shared memory. Once it is not 0, the job ends without a result. */
+  readonly cancelled: Uint8Array;
 }
 
 export interface ForgetJob {
@@ -153,6 +167,7 @@ export type StorageJob =
   | SweepJob
   | VictimJob
   | VerifyJob
+  | RecountJob
   | ForgetJob;
 
 export interface SweepResult {
@@ -172,8 +187,12 @@ export interface StorageResult {
   readonly deltas: Float64Array;
   /** Those found in the sources. */
   readonly rangeDeletions: readonly RangeDeletion[];
-  /** Tables in which a flush has met damage. */
+  /** Tables in which a flush or a count has met damage. */
   readonly damagedIds?: readonly number[];
+  /** True if `deltas` may be wrong for that reason. */
+  readonly hasGuessed?: boolean;
+  /** The live keys of the slots that a recount has read, from its first one on. */
+  readonly counts?: Float64Array;
   readonly victims?: Victims;
   readonly swept?: SweepResult;
   readonly bytesRead: number;

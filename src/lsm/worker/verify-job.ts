@@ -1,4 +1,4 @@
-/** The verify job: compares a part of a table's file with its checksums. It uses no block cache, and decompresses nothing. */
+/** The verify job: compares a part of a table's file with its checksums. It passes the block cache and the page cache, and decompresses nothing. */
 import { CorruptionError } from "../../base/errors.ts";
 import { freeBuffer } from "../../base/memory/slab-pool.ts";
 import { TableFile } from "../table/open-files.ts";
@@ -9,17 +9,20 @@ import type { TablePool } from "./table-pool.ts";
 
 const STEP_BYTES = 1024 * 1024;
 
-export function* runVerify({ directory, table, start, end }: VerifyJob, pool: TablePool): JobSteps {
+export function* runVerify(job: VerifyJob, pool: TablePool): JobSteps {
+  const { directory, table, start, end } = job;
   const path = tablePath(directory, table.id);
   if (!pool.fileSystem.exists(path)) throw new CorruptionError("a table is missing", { path });
   const file = new TableFile(pool.files, path);
   const buffer = new Uint8Array(Math.min(STEP_BYTES, end - start));
   try {
-    const bytes = new VerifiedTableBytes(file, table.bytes);
+    const bytes = new VerifiedTableBytes({ path, read: file.readUncached.bind(file) }, table.bytes);
     for (let at = start; at < end; at += STEP_BYTES) {
       bytes.read(buffer.subarray(0, end - at), at);
       yield 0;
     }
+    // The disk is right, so the wrong bytes that a reader has met may be in the page cache.
+    if (job.isSuspect) file.dropCached();
     return EMPTY_RESULT;
   } finally {
     file.close();

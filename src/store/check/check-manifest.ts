@@ -6,6 +6,7 @@ import { CorruptionError } from "../../base/errors.ts";
 import { LOST_MARK, markedIdOf } from "../../lsm/corruption.ts";
 import { isManifestFile, manifestName, readManifest } from "../../lsm/manifest/manifest.ts";
 import { countsOf, EMPTY_STATE, type VersionState } from "../../lsm/manifest/version-edit.ts";
+import { RECOUNT_MARK } from "../../lsm/recount.ts";
 import { tableIdOf } from "../../lsm/table/table-writer.ts";
 import { SCRUB_FILE } from "../upkeep/scrub.ts";
 import { clientKeys } from "./count-keys.ts";
@@ -84,7 +85,7 @@ export function checkManifest(
 }
 
 function isAboutHealth(name: string): boolean {
-  return name === SCRUB_FILE || name === LOST_MARK || markedIdOf(name) !== undefined;
+  return [SCRUB_FILE, LOST_MARK, RECOUNT_MARK].includes(name) || markedIdOf(name) !== undefined;
 }
 
 const NO_RECORDS = { bytes: 0, edits: 0, tornBytes: 0 };

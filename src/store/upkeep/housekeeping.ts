@@ -136,6 +136,7 @@ export class Housekeeping {
     if (replica === undefined) this.#report(this.#expiry.sweepTables());
     if (pipeline.hold.isTaken || this.#isClosing) return;
     replica?.continueFlush();
+    if (lsm.recount.awaitsFlush && (replica !== undefined || this.mayWrite)) segments.flushAll();
     const { isNearLimit } = this.eviction;
     // Rounds of eviction do this work for a busy cache.
     if (!isNearLimit || space !== "busy") this.#tidying.tidy(space, !isNearLimit);

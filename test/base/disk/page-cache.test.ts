@@ -51,3 +51,28 @@ onLinux("a file without RWF_NOWAIT is not opened for direct reads", () => {
     "no direct reads on this file system",
   );
 });
+
+test("readUncached returns what read does, at any offset and at the end of the file", () => {
+  const bytes = Buffer.alloc(1_200_003, "a text of 19 bytes.");
+  writeFileSync(path, bytes);
+  const file = new DiskFileSystem().open(path, "read");
+  for (const position of [0, 1, 4095, 4096, bytes.length - 100]) {
+    for (const length of [1, 100, 4096, 1 << 20]) {
+      const into = Buffer.alloc(length);
+      const read = into.subarray(0, file.readUncached(into, position));
+      expect(read.equals(bytes.subarray(position, position + length))).toBe(true);
+    }
+  }
+  file.close();
+});
+
+onLinux("readUncached fills no page of the cache, and dropCached empties it", () => {
+  using _ = refuseNoWait();
+  const file = new DiskFileSystem().open(path, "read-write");
+  const into = new Uint8Array(new ArrayBuffer(5000));
+  file.sync();
+  file.dropCached();
+  expect([file.readUncached(into, 7), into[4999]]).toEqual([5000, 1]);
+  expect(file.readCached(into, 7)).toBe(Cached.ABSENT);
+  file.close();
+});

@@ -238,6 +238,8 @@ describe("corrupt data", () => {
     renew.mockRestore();
     set.runUntil("its end", () => sick.node!.checkpoints.receiving === undefined, 10_000);
     using offer = spyOn(CheckpointSender.prototype, "offer");
+    disk.foreignBytes += disk.freeBytes;
+    set.write(1);
     set.runFor(22_000);
     expect(offer).not.toHaveBeenCalled();
     disk.foreignBytes = 0;

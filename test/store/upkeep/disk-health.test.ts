@@ -132,6 +132,57 @@ test("one wrong read makes no store corrupt, and merges take the table again", a
   await rig.store.close();
 });
 
+test("a corrupt table is read again after one minute, two, four and so on", async () => {
+  const rig = await Rig.withTable(1);
+  rig.flip("block");
+  await rig.pass(130);
+  rig.flip("block");
+  await rig.pass(100);
+  expect(rig.health.state).toBe("corrupt");
+  await rig.pass(20);
+  expect(rig.health.state).toBe("sound");
+  await rig.store.close();
+});
+
+/** Makes ordinary reads of the table return its present bytes, until they are dropped. */
+async function cacheTable(rig: Rig): Promise<void> {
+  let cached: Buffer | undefined = readSmallFile(rig.files, rig.path);
+  const open = rig.files.open.bind(rig.files);
+  rig.files.open = (path, mode) => {
+    const file = open(path, mode);
+    if (path !== rig.path || mode !== "read") return file;
+    const read = file.read.bind(file);
+    file.readUncached = read;
+    file.read = (into, position) => cached?.copy(into, 0, position) ?? read(into, position);
+    file.dropCached = () => {
+      cached = undefined;
+    };
+    return file;
+  };
+  await rig.open({ scrubSeconds: () => 1 });
+}
+
+test("the scrub finds damage under sound cached pages, and leaves these", async () => {
+  const rig = await Rig.withTable();
+  await cacheTable(rig);
+  await rig.pass(2);
+  rig.flip("block");
+  await rig.pass(3);
+  expect([rig.health.state, await rig.read()]).toEqual(["corrupt", new Set([VALUE])]);
+  await rig.store.close();
+});
+
+test("a wrong bit in the page cache alone is dropped, and makes no store corrupt", async () => {
+  const rig = await Rig.withTable();
+  rig.flip("block");
+  await cacheTable(rig);
+  rig.flip("block");
+  expect(await rig.read()).toContain("CorruptionError");
+  await rig.pass(1);
+  expect([rig.health.state, await rig.read()]).toEqual(["sound", new Set([VALUE])]);
+  await rig.store.close();
+});
+
 test("a lost key is known after a restart, until an operator removes the mark", async () => {
   const rig = await Rig.withTable();
   rig.parts.lsm.corruption.noteLoss(new CorruptionError("lost", { path: "/data" }));
