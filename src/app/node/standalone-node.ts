@@ -8,6 +8,7 @@ import { Server } from "../../server/server.ts";
 import { RESTORED_SET_FILE } from "../../store/directory/restore-marker.ts";
 import { openStore } from "../../store/open-store.ts";
 import type { Store } from "../../store/store.ts";
+import { markSynced } from "../../wal/log-marks.ts";
 import { watchBackup } from "./backup-watch.ts";
 import { MemoryKeeper } from "./memory-keeper.ts";
 import { type NodeParts, type RunningNode, serverOptions, storeOptions } from "./node-parts.ts";
@@ -57,6 +58,7 @@ export async function startStandalone(
     await archiver?.drain();
     await archiver?.close();
     await store.close();
+    markSynced(parts.fileSystem, `${parts.directory}/wal`, store.log.durableIndex);
   };
   keeper.onTimer = (lateMs) => listening.stalls.sample(lateMs);
   listening.listen();

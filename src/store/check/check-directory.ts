@@ -18,7 +18,7 @@ import {
 } from "../../lsm/manifest/version-edit.ts";
 import { RunIterator } from "../../lsm/versions/run-iterator.ts";
 import { EPOCHS_FILE, readEpochs } from "../../wal/epoch-runs.ts";
-import { isLogMark } from "../../wal/log-marks.ts";
+import { isLogMark, requireSynced } from "../../wal/log-marks.ts";
 import { segmentNumberOf } from "../../wal/segment.ts";
 import { BACKUP_DIRECTORY } from "../directory/archive-access.ts";
 import { INSTALLATION, STAGING } from "../directory/checkpoint-staging.ts";
@@ -244,7 +244,7 @@ class DirectoryCheck {
       }
       this.#findings.addNote("not a file of the log", `${path}/${name}`);
     }
-    return checkLog({
+    const log = checkLog({
       fileSystem,
       directory: path,
       names: this.#list(WAL).filter((name) => segmentNumberOf(name) !== undefined),
@@ -253,6 +253,9 @@ class DirectoryCheck {
       findings: this.#findings,
       onRead: (bytes) => this.#addRead(bytes),
     });
+    if (this.#list(WAL).some(isLogMark))
+      this.#findings.attempt(() => requireSynced(fileSystem, path, log.report.lastIndex), true);
+    return log;
   }
 
   /** Checks the tables and counts keys, which is one pass over everything. */

@@ -3,7 +3,7 @@
  *
  *   files, oldest first → arena → frames in chain order → records with sequence ≥ flushedSequence → memtable
  *
- * The log ends at its first bad frame: torn, unchained or missing. If a valid frame further on says that the bad
+ * The log ends at its first bad frame: torn, unchained or missing. If a valid frame further on, or a mark (log-marks.ts), says that the bad
  * one was durable, bytes that were promised are gone: CorruptionError, nothing is changed. Otherwise the rest is
  * cut off, and the cut and all that is kept are synced before anything is served. Files before a gap are what is
  * left of a deletion that a crash interrupted, if all that comes before the gap's end is in tables: they go.
@@ -36,7 +36,7 @@ import {
   type SegmentHeader,
 } from "../../wal/frame.ts";
 import { LOG_START } from "../../wal/log.ts";
-import { removeLogMarks } from "../../wal/log-marks.ts";
+import { removeLogMarks, requireSynced } from "../../wal/log-marks.ts";
 import {
   type Arena,
   type LogPosition,
@@ -147,7 +147,7 @@ class Recovery {
     const total = names.reduce((sum, name) => sum + this.#sizeOf(name), 0);
     // What is kept may be flushed before all is read, and tables must not outlive their log.
     fileSystem.syncDirectory(directory);
-    if (names.length === 0) this.#effects.onAccepted?.();
+    if (names.length === 0) this.#accept();
     let done = 0;
     for (let i = 0; i < names.length; i++) {
       const bytes = this.#sizeOf(names[i]!);
@@ -167,6 +167,13 @@ class Recovery {
       cutBytes: this.#cutBytes,
       firstSendable: this.#firstSendable,
     };
+  }
+
+  /** Called when the end of the log is found. */
+  #accept(): void {
+    const { fileSystem, directory } = this.#effects;
+    requireSynced(fileSystem, directory, this.#last?.index ?? 0);
+    this.#effects.onAccepted?.();
   }
 
   /** A whole file, in memory of its own. */
@@ -237,7 +244,7 @@ class Recovery {
         this.#last === undefined ? this.#firstMissing(arena, size, header) : this.#last.index + 1;
       this.#requireNotDurable({ path, missing }, { arena, end, size }, rest);
     }
-    this.#effects.onAccepted?.();
+    this.#accept();
     this.#cut(segment, end, { size, isRight, rest });
     return false;
   }

@@ -25,6 +25,7 @@ import {
 } from "../../base/record/record.ts";
 import { hashInSpace, spaceOfSlot } from "../../base/slots/database.ts";
 import { FRAME_HEADER_BYTES, framePreviousAt, sealFrame } from "../../wal/frame.ts";
+import { removeLogMarks } from "../../wal/log-marks.ts";
 import { CUT_DIRECTORY, newViews, readSegmentFile } from "../log/segment-file.ts";
 import { type CutPlan, fillerSlotOf } from "./plan-cut.ts";
 
@@ -44,6 +45,7 @@ export function cutLog(plan: CutPlan): void {
     const checksum = xxh64(bytes).toString(16).padStart(16, "0");
     replaceFile(fileSystem, kept, `${name}.${checksum}`, [bytes]);
   }
+  removeLogMarks(fileSystem, wal);
   const before = cut.file.arena.bytes.subarray(0, cut.start);
   if (cut.fields.index < plan.poisonedIndex)
     replaceFile(fileSystem, wal, cut.name, [before, poisonedFrame(plan)]);
