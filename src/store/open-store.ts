@@ -318,7 +318,17 @@ async function goOn(
     log.resume(last);
     return;
   }
-  segments.adopt(log.roll(await takeArena(segments, lsm, undefined)), log.nextSequence);
+  const arena = await takeArena(segments, lsm, undefined);
+  const active = segments.residents.find(({ phase }) => phase === "active")?.segment;
+  // A full segment is enough for reads.
+  const canStay = active !== undefined && active === last && !active.arena.isWide;
+  const next = canStay ? log.tryRoll(arena) : log.roll(arena);
+  if (next !== undefined) {
+    segments.adopt(next, log.nextSequence);
+    return;
+  }
+  segments.arenas.give(arena);
+  log.resume(active!);
 }
 
 async function takeArena(

@@ -15,7 +15,7 @@
 
 import { assert } from "../base/assert.ts";
 import type { FileSystem } from "../base/disk/file-system.ts";
-import { CorruptionError, StoreFault } from "../base/errors.ts";
+import { CorruptionError, DiskFullError, StoreFault } from "../base/errors.ts";
 import { takeBytes } from "../base/memory/loans.ts";
 import type { HashSeed } from "../base/record/order-hash.ts";
 import { findMalformed } from "../base/record/record-form.ts";
@@ -67,6 +67,8 @@ export interface AppendEffects {
   nextArena(bytes: number): Arena | undefined;
   /** Whether the active segment takes no more frames, though it has room for them. */
   isFull?(segment: Segment): boolean;
+  /** Takes back the arena of a segment for which there is no file. */
+  returnArena?(arena: Arena): void;
   onSegment(segment: Segment): void;
   /** The frame at segment.bytes[start, end). */
   onFrame(segment: Segment, start: number, end: number, fields: FrameFields): void;
@@ -99,6 +101,8 @@ export class Log {
   /** Bytes written to log files since the start, for statistics. */
   writtenBytes = 0;
   syncCount = 0;
+  /** True if the last attempt to create a file has found no inode, quota or descriptor. */
+  lacksFile = false;
   /** Index that the open frame will have. */
   openIndex: number;
   /** Sequence that the next record will have. */
@@ -266,14 +270,41 @@ export class Log {
     assert(this.#frameRecords === 0, "the log rolls with an open frame");
     this.#segments.at(-1)?.cutFile();
     const number = this.nextSegmentNumber;
-    const path = `${this.#directory}/${segmentFileName(number)}`;
-    const file = this.#fileSystem.open(path, "create");
+    const file = this.#fileSystem.open(this.#nextPath, "create");
     const segment = new Segment({ number, start: this.#position }, arena, file, false);
     writeSegmentHeader(arena, { number, seed: this.#seed, firstIndex: this.openIndex });
     this.#segments.push(segment);
     this.#active = segment;
     this.#openFrame();
     return segment;
+  }
+
+  /** As roll(). Returns undefined if the disk has no room for another file; the active segment then stays. */
+  tryRoll(arena: Arena, endsImages = false): Segment | undefined {
+    return this.#ifFileFits(() => this.roll(arena, endsImages));
+  }
+
+  /** Updates `lacksFile`. Recovery drops the empty file that a crash may leave. */
+  probeFile(): void {
+    this.#ifFileFits(() => {
+      this.#fileSystem.open(this.#nextPath, "create").close();
+      this.#fileSystem.remove(this.#nextPath);
+    });
+  }
+
+  #ifFileFits<T>(create: () => T): T | undefined {
+    this.lacksFile = false;
+    try {
+      return create();
+    } catch (error) {
+      if (!(error instanceof DiskFullError)) throw error;
+      this.lacksFile = true;
+      return undefined;
+    }
+  }
+
+  get #nextPath(): string {
+    return `${this.#directory}/${segmentFileName(this.nextSegmentNumber)}`;
   }
 
   /** Goes on in the last segment that recovery kept. */
@@ -366,7 +397,7 @@ export class Log {
 
   /**
    * Puts frames of another node behind the log's last one; write() and sync() as for its own. Returns how many bytes of
-   * them: fewer than there are when an arena is missing. Throws BadFrameError when one of them is not whole or does not
+   * them: fewer than there are when an arena or a file is missing. Throws BadFrameError when one of them is not whole or does not
    * follow; then none is appended. REQUIRES: no open records.
    */
   appendFrames(bytes: Buffer, effects: AppendEffects): number {
@@ -394,8 +425,10 @@ export class Log {
     const arena = effects.nextArena(SEGMENT_HEADER_BYTES + frameBytes);
     if (arena === undefined) return false;
     this.write();
-    effects.onSegment(this.roll(arena));
-    return true;
+    const segment = this.tryRoll(arena);
+    if (segment === undefined) effects.returnArena?.(arena);
+    else effects.onSegment(segment);
+    return segment !== undefined;
   }
 
   #appendFrame(bytes: Buffer, frame: ReceivedFrame, effects: AppendEffects): void {

@@ -1,6 +1,6 @@
-/** Faults of a disk that keeps running: wrong bits and bad sectors. */
+/** Faults of a disk that keeps running: wrong bits, bad sectors, and no inodes. */
 import type { File, FileSystem } from "../../src/base/disk/file-system.ts";
-import { DiskError } from "../../src/base/errors.ts";
+import { DiskError, DiskFullError } from "../../src/base/errors.ts";
 
 export function flipBit(file: File, offset: number): void {
   const byte = new Uint8Array(1);
@@ -29,4 +29,16 @@ export function badSectorsOf(fileSystem: FileSystem): Map<string, number> {
     return file;
   };
   return sectors;
+}
+
+/** Refuses new files until the returned function is called. */
+export function useUpInodes(fileSystem: FileSystem): () => void {
+  const open = fileSystem.open.bind(fileSystem);
+  fileSystem.open = (path, mode) => {
+    if (mode !== "create" || fileSystem.exists(path)) return open(path, mode);
+    throw new DiskFullError("cannot open: ENOSPC", { path });
+  };
+  return () => {
+    fileSystem.open = open;
+  };
 }

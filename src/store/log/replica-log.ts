@@ -282,6 +282,10 @@ export class ReplicaLog implements AppendEffects {
     return segments.isBusy ? undefined : segments.extend(bytes);
   }
 
+  returnArena(arena: Arena): void {
+    this.#segments.arenas.give(arena);
+  }
+
   isFull(segment: Segment): boolean {
     const last = this.#segments.residents.at(-1);
     if (segment === this.#ending?.segment) return true;

@@ -206,9 +206,9 @@ export class Segments {
     );
   }
 
-  /** Whether the last flush found no room on the disk. Its segments wait for the next try. */
+  /** Whether the last flush, or the log's next file, found no room on the disk. Both wait for retry(). */
   get isDiskFull(): boolean {
-    return this.#isDiskFull;
+    return this.#isDiskFull || this.#log?.lacksFile === true;
   }
 
   get isClosing(): boolean {
@@ -278,7 +278,7 @@ export class Segments {
       releasePages(arena.bytes.subarray(end));
   }
 
-  /** Closes the active segment and starts the next. Returns false if no arena can be freed, or the store is held. */
+  /** Closes the active segment and starts the next. Returns false if no arena can be freed, no file can be created, or the store is held. */
   roll(): boolean {
     if (this.heldUnit !== undefined) return false;
     const arena = this.takeArena();
@@ -287,15 +287,17 @@ export class Segments {
       this.maybeFlush();
       return false;
     }
-    this.#rollInto(arena);
-    return true;
+    return this.#rollInto(arena);
   }
 
-  #rollInto(arena: Arena): void {
+  #rollInto(arena: Arena): boolean {
     const log = this.#log!;
     const hasImages = this.#parts.memtable.active.imageBytes > 0;
-    this.adopt(log.roll(arena, hasImages), log.nextSequence);
+    const segment = log.tryRoll(arena, hasImages);
+    if (segment === undefined) this.#parts.pool.give(arena);
+    else this.adopt(segment, log.nextSequence);
     this.maybeFlush();
+    return segment !== undefined;
   }
 
   /**
@@ -306,11 +308,8 @@ export class Segments {
   next(isFreeing: boolean): Promise<void> | undefined {
     if (this.roll()) return undefined;
     // On a full disk no arena becomes free until something is deleted.
-    if (isFreeing && this.#isDiskFull && this.arenas.extraCount === 0) {
-      this.#rollInto(this.extend());
-      return undefined;
-    }
-    return this.#stall();
+    const mayExtend = isFreeing && this.#isDiskFull && this.arenas.extraCount === 0;
+    return mayExtend && this.#rollInto(this.extend()) ? undefined : this.#stall();
   }
 
   #stall(): Promise<void> {
@@ -338,8 +337,7 @@ export class Segments {
       this.stallCount++;
       return this.#stall();
     }
-    this.#rollInto(arena);
-    return undefined;
+    return this.#rollInto(arena) ? undefined : this.#stall();
   }
 
   /**
@@ -550,8 +548,13 @@ export class Segments {
     if (!this.#isClosing && !this.#isDiskFull) this.#flushDue();
   }
 
-  /** Called once a second. Tries a flush again that found no room. */
+  /** Called once a second. Tries a flush or a file again that found no room. */
   retry(): void {
+    if (this.#log?.lacksFile && !this.#isClosing) {
+      this.#log.probeFile();
+      // Units that wait for the next segment now get it, or are refused.
+      this.#wake();
+    }
     if (!this.#isDiskFull || this.#isClosing || this.#flushing !== undefined) return;
     if (++this.#retryCalls % RETRY_CALLS === 0) this.report(this.flush());
   }

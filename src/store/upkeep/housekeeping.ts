@@ -39,6 +39,8 @@ const NO_TABLE_ROOM =
   "MISCONF Writes are refused: the disk has no room for the next table. Delete keys or free some space; reads go on.";
 const NO_RECORD_ROOM =
   "MISCONF Writes are refused: the disk has no room for another record. Free some space; reads go on.";
+const NO_LOG_FILE =
+  "MISCONF Writes are refused: the disk has no room for another file. Free some inodes or space; reads go on.";
 const DISK_CHECK_MS = 1000;
 /** The disk is short of space if less than this many times `minFreeDiskBytes` is free. */
 const SHORT_FACTOR = 2;
@@ -295,6 +297,7 @@ export class Housekeeping {
     const refusal = isStuck ? NO_TABLE_ROOM : isFull ? DISK_FULL : undefined;
     this.deletionRefusal =
       refusal !== undefined && freeBytes < DELETION_ROOM_BYTES ? NO_RECORD_ROOM : undefined;
+    if (this.#parts.log.lacksFile) this.deletionRefusal = NO_LOG_FILE;
     this.changeRefusal =
       this.deletionRefusal ?? (isStuck || freeBytes < CHANGE_ROOM_BYTES ? refusal : undefined);
     this.refusal =

@@ -4,6 +4,7 @@ import { CheckpointSender } from "../../../src/cluster/checkpoints/checkpoint-se
 import { ArenaPool } from "../../../src/wal/segment.ts";
 import { look } from "../../sim/cluster/store-contents.ts";
 import type { Machine } from "../../sim/scale/large-cluster.ts";
+import { useUpInodes } from "../../support/disk-damage.ts";
 import { partsOf } from "../../support/store-parts.ts";
 import { healthOf, SickSet } from "./sick-set.ts";
 
@@ -75,6 +76,18 @@ describe("a writer whose sync hangs", () => {
     set.runFor(200);
     expect(healthOf(busy).syncWaitMs).toBeWithin(1, 600);
   });
+});
+
+test("a replica without a free inode counts as full, and catches up when there are some", () => {
+  const set = new SickSet();
+  const sick = set.replicas[0]!;
+  const freeInodes = useUpInodes(sick.process.life!.fileSystem);
+  using extend = spyOn(ArenaPool.prototype, "extend");
+  set.write(30);
+  set.runFor(5000);
+  expect([healthOf(sick).state, extend.mock.calls.length]).toEqual(["full", 0]);
+  freeInodes();
+  set.expectWhole();
 });
 
 /** Makes a replica lose a hash, by a bit that is wrong for a moment. */

@@ -6,7 +6,7 @@ import { decodeFooter, FOOTER_BYTES } from "../../../src/lsm/table/table-format.
 import { tablePath } from "../../../src/lsm/table/table-writer.ts";
 import { look } from "../../sim/cluster/store-contents.ts";
 import { execute } from "../../sim/string-commands.ts";
-import { badSectorsOf, flipBitAt } from "../../support/disk-damage.ts";
+import { badSectorsOf, flipBitAt, useUpInodes } from "../../support/disk-damage.ts";
 import { numbered, TableStoreRig } from "../table-store-rig.ts";
 
 const KEYS = numbered("key-", 300);
@@ -206,5 +206,32 @@ test("the scrub keeps to its period, continues after a restart, and uses no bloc
   await rig.pass(101);
   expect(rig.store.housekeeping.scrub.lastRoundTime).toBe(1_700_000_000);
   expect([rig.health.state, rig.parts.lsm.info.cache]).toEqual(["sound", cache]);
+  await rig.store.close();
+});
+
+test("a store without an inode for its log starts, reads, refuses writes, and continues when there is one", async () => {
+  const rig = await Rig.withTable();
+  const large = () => Buffer.alloc(30_000);
+  await rig.write(numbered("large-", 69), large);
+  const freeInodes = useUpInodes(rig.files);
+  await rig.open();
+  const { housekeeping } = rig.store;
+  expect(housekeeping.deletionRefusal).toContain("inodes");
+  expect([rig.health.state, await rig.read()]).toEqual(["full", new Set([VALUE])]);
+  const { segments } = rig.parts;
+  const { freeCount } = segments.arenas;
+  const waiting = rig.write(["late"], large);
+  for (let second = 0; second < 5; second++) {
+    segments.retry();
+    await rig.store.nextTurn();
+  }
+  expect([Bun.peek.status(waiting), segments.arenas.freeCount]).toEqual(["pending", freeCount]);
+  freeInodes();
+  segments.retry();
+  housekeeping.checkDisk();
+  expect(housekeeping.refusal).toBeUndefined();
+  await waiting;
+  await rig.open();
+  expect(await look(rig.store, 0, ({ keyspace }) => keyspace.size())).toBe(370);
   await rig.store.close();
 });
