@@ -134,7 +134,8 @@ export const PXAT: TimeForm = { isSeconds: false, isRelative: false };
 export const timeArgument = (context: CommandContext, index: number, form: TimeForm): number => {
   const { request, store } = context;
   const time = namedTime(request, index, form, store.nowMs);
-  if (form.isRelative || !Number.isFinite(time)) return time;
+  if (!Number.isFinite(time) || time === EXPIRY_MAX) return time;
+  if (form.isRelative) return store.nowMs + store.pipeline.time.fromDuration(time - store.nowMs);
   return store.pipeline.time.fromSystem(time, store.nowMs);
 };
 

@@ -34,7 +34,7 @@ export class TroubleLog {
     if (isAhead)
       this.#logger.warn(
         { aheadMs },
-        "the log's time is ahead of the system's, since a clock was once ahead. Until the system's time has caught up, the log's runs at half speed, and keys expire late",
+        "the log's time is ahead of the system's, since a clock was once ahead. Until the system's time has caught up, the log's runs at half speed, and keys may expire late",
       );
     else this.#logger.info({}, "the system's time has caught up with the log's");
   }

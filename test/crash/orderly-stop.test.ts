@@ -2,14 +2,14 @@
 import { expect, test } from "bun:test";
 import { mkdtempSync, rmSync, truncateSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { check } from "../store/check/check-support.ts";
-import { askAll } from "../support/dkv-cluster.ts";
-import { DkvProcess } from "../support/dkv-process.ts";
 import type { FileSystem } from "../../src/base/disk/file-system.ts";
 import { markSynced } from "../../src/wal/log-marks.ts";
+import { check } from "../store/check/check-support.ts";
 import { memoryStoreOptions } from "../store/memory-store.ts";
 import { TableStoreRig } from "../store/table-store-rig.ts";
 import { flipBitAt } from "../support/disk-damage.ts";
+import { askAll } from "../support/dkv-cluster.ts";
+import { DkvProcess } from "../support/dkv-process.ts";
 import { openStore } from "../support/store-parts.ts";
 
 const WAL = "/data/wal";

@@ -74,6 +74,7 @@ test("isWord ignores the case of letters and of nothing else", () => {
 test("timeArgument adds and scales within int64", () => {
   const at = (nowMs: number, wallMs: number) => (text: string, form: typeof EX) => {
     const time = new LogTime(new SimulatedClock(wallMs), { clockMs: nowMs });
+    time.nowMs();
     const store = { nowMs, pipeline: { time } };
     const context = { request: requestOf(text), store } as unknown as CommandContext;
     return timeArgument(context, 0, form);
@@ -101,5 +102,7 @@ test("timeArgument adds and scales within int64", () => {
   const ahead = at(NOW + 3_600_000, NOW);
   expect(ahead(`${NOW + 60_000}`, PXAT)).toBe(NOW + 3_630_000);
   expect(ahead(`${NOW + 86_400_000}`, PXAT)).toBe(NOW + 86_400_000);
-  expect(ahead("7", PX)).toBe(NOW + 3_600_007);
+  expect(ahead("7", PX)).toBe(NOW + 3_600_004);
+  expect(ahead("281474976710", EX)).toBe(EXPIRY_MAX);
+  expect(at(NOW + 60_000, NOW)("7", PX)).toBe(NOW + 60_007);
 });

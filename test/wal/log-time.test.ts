@@ -19,6 +19,9 @@ test("time is the system's, and goes on at half speed while the log is ahead", (
   wallMs -= 3_600_000;
   expect(time.nowMs()).toBe(10_000);
   expect(pass(1000)).toBe(10_500);
+  // The lead ends within a day, but not within a minute.
+  expect([60_000, 86_400_000].map((ms) => time.fromDuration(ms))).toEqual([30_000, 82_800_500]);
+  expect([30_000, 82_800_500].map((ms) => time.toDuration(ms))).toEqual([60_000, 86_400_000]);
   log.clockMs = 10_500;
   expect(pass(1000)).toBe(11_000);
   log.clockMs = 20_000;
@@ -27,5 +30,6 @@ test("time is the system's, and goes on at half speed while the log is ahead", (
   expect(pass(7_196_000)).toBe(3_618_500);
   expect(pass(15_000)).toBe(3_626_000);
   expect(wallMs).toBe(3_624_000);
+  expect([time.fromDuration(7), time.toDuration(7), time.timestampAt(7)]).toEqual([7, 7, 7]);
   expect(pass(10_000)).toBe(wallMs);
 });

@@ -170,7 +170,9 @@ const expire =
 /** Seconds are rounded up, unlike those of TTL. */
 function shownTime({ store }: CommandContext, expiry: number, form: TimeForm): number {
   const { nowMs, pipeline } = store;
-  const millis = form.isRelative ? expiry - nowMs : pipeline.time.toSystem(expiry, nowMs);
+  const millis = form.isRelative
+    ? pipeline.time.toDuration(expiry - nowMs)
+    : pipeline.time.toSystem(expiry, nowMs);
   return form.isSeconds ? Math.ceil(millis / 1000) : millis;
 }
 

@@ -84,7 +84,10 @@ export function payloadsOf(context: CommandContext, keys: readonly Buffer[]): Ke
   return atOnce(jobSteps(context, { sources: keys, size: LONG_ELEMENTS, steps })).map(
     (payload) => ({
       ...payload,
-      ttl: payload.expiry === 0 ? 0 : Math.max(1, payload.expiry - store.nowMs),
+      ttl:
+        payload.expiry === 0
+          ? 0
+          : Math.max(1, store.pipeline.time.toDuration(payload.expiry - store.nowMs)),
     }),
   );
 }

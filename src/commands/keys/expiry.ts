@@ -119,12 +119,12 @@ const expiryOf = (context: CommandContext): number => {
 
 const ttl = (context: CommandContext): void => {
   const expiry = expiryOf(context);
-  if (expiry >= 0) context.reply.integer(wholeSeconds(expiry - context.store.nowMs));
+  if (expiry >= 0) context.reply.integer(wholeSeconds(timeLeft(context, expiry)));
 };
 
 const pttl = (context: CommandContext): void => {
   const expiry = expiryOf(context);
-  if (expiry >= 0) context.reply.integer(expiry - context.store.nowMs);
+  if (expiry >= 0) context.reply.integer(timeLeft(context, expiry));
 };
 
 const expiretime = (context: CommandContext): void => {
@@ -138,6 +138,9 @@ const pexpiretime = (context: CommandContext): void => {
   if (expiry === EXPIRY_MAX) context.reply.bigInteger(INT64_MAX);
   else if (expiry >= 0) context.reply.integer(systemTime(context, expiry));
 };
+
+const timeLeft = ({ store }: CommandContext, expiry: number): number =>
+  store.pipeline.time.toDuration(expiry - store.nowMs);
 
 /** Converts an expiry, which is a time of the log's clock, to the system's clock for clients. */
 const systemTime = ({ store }: CommandContext, expiry: number): number =>

@@ -86,7 +86,7 @@ export const sampleTimeAt = (
 ): number | CommandError => {
   const time = integerArgument(request, index);
   if (time >= 0) return time <= SAMPLE_TIME_MAX ? time : LATE_TIME;
-  if (isWord(request, index, "*")) return Math.floor(store.nowMs);
+  if (isWord(request, index, "*")) return Math.floor(store.pipeline.time.timestampAt(store.nowMs));
   return time < 0 ? NEGATIVE_TIME : BAD_TIME;
 };
 

@@ -125,7 +125,10 @@ const increase = (context: CommandContext, sign: 1 | -1): Steps | undefined => {
   if (!sender.allowsTotal(value)) throw BAD_CHANGE;
   const index = afterOption(request, 3, "timestamp");
   if (index === request.count) throw BAD_TIME;
-  const time = index === 0 ? Math.floor(store.nowMs) : valid(sampleTimeAt(context, index));
+  const time =
+    index === 0
+      ? Math.floor(store.pipeline.time.timestampAt(store.nowMs))
+      : valid(sampleTimeAt(context, index));
   const ownTime = sender.timeOfIncrement(time, series.root.lastTime);
   if (!series.exists) create(context, 3);
   return addOne(context, ownTime, value, DuplicatePolicy.last);

@@ -71,7 +71,7 @@ const xadd = (context: CommandContext): void => {
     reply.nullBulk();
     return;
   }
-  chooseId(stream.root.lastId, form, store.nowMs);
+  chooseId(stream.root.lastId, form, store.pipeline.time.timestampAt(store.nowMs));
   stream.entries.add(id, request, idAt + 1);
   if (trim.apply(context) > 0) context.server.keyObserver.note("t", "xtrim");
   stream.save();
