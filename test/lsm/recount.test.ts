@@ -3,7 +3,7 @@ import { expect, test } from "bun:test";
 import { tablePath } from "../../src/lsm/table/table-writer.ts";
 import { look } from "../sim/cluster/store-contents.ts";
 import { numbered, TableStoreRig } from "../store/table-store-rig.ts";
-import { badSectorsOf } from "../support/disk-damage.ts";
+import { badSectorsOf, flipBitAt } from "../support/disk-damage.ts";
 
 const KEYS = numbered("key-", 200);
 const value = () => Buffer.from("v");
@@ -75,6 +75,31 @@ test("a count in memory that meets a passing EIO leaves no wrong count", async (
   await rig.miscount(() => rig.parts.segments.countKeys());
   await rig.count(20);
   await rig.expectSize(200);
+});
+
+test("a damaged block that a count needs starts a recount, too", async () => {
+  const rig = await Rig.withKeys();
+  await rig.write(KEYS, value);
+  flipBitAt(rig.files, tablePath("/data/tables", rig.parts.lsm.tables[0]!.id), 100);
+  await rig.flush();
+  expect(rig.files.exists("/data/tables/RECOUNT")).toBe(true);
+  await rig.store.close();
+});
+
+test("the mark stays until the corrections are durable", async () => {
+  const rig = await Rig.withKeys();
+  await rig.miscount();
+  await rig.count(20);
+  const { lsm } = rig.parts;
+  const correct = lsm.recount.correct.bind(lsm.recount);
+  const marks: boolean[] = [];
+  lsm.recount.correct = (result) => {
+    correct(result);
+    lsm.maintain();
+    marks.push(rig.files.exists("/data/tables/RECOUNT"));
+  };
+  await rig.expectSize(200);
+  expect(marks[0]).toBe(true);
 });
 
 const MEANWHILE: Record<string, [action: (rig: Rig) => Promise<unknown>, size: number]> = {

@@ -90,6 +90,16 @@ test("a replica without a free inode counts as full, and catches up when there a
   set.expectWhole();
 });
 
+test("a recount ends at a writer and at its replicas, and keeps right counts as they are", () => {
+  const set = new SickSet();
+  for (const { lsm, log } of set.nodes.map(({ store }) => partsOf(store)))
+    lsm.recount.noteGuess(log.nextSequence);
+  const isCounting = ({ process }: Machine) =>
+    process.life!.fileSystem.exists("/data/tables/RECOUNT");
+  set.runUntil("its end", () => !set.machines.some(isCounting), 5000);
+  set.expectWhole();
+});
+
 /** Makes a replica lose a hash, by a bit that is wrong for a moment. */
 function loseHash(set: SickSet, replica: Machine): void {
   const { store } = set.writer.node!;
