@@ -11,6 +11,8 @@ import type { Link } from "../transport/transport.ts";
 import { BUSY_MS_MAX } from "../transport/transport-limits.ts";
 
 const INTERVAL_MS = 150;
+/** Before a pause. A replica older than 0.10.0 allows only one timeout from the last copy on. */
+const PAUSE_INTERVAL_MS = 30;
 /** A node that the core has left out of its heartbeats for so long is no peer any more. */
 const LEFT_OUT_MS = 3000;
 
@@ -49,11 +51,12 @@ export class BusyHeartbeats {
     renewedMs = 0,
   ): void {
     const nowMs = this.#clock.monotonicMs();
+    const intervalMs = willPause ? PAUSE_INTERVAL_MS : INTERVAL_MS;
     for (const [to, heartbeat] of this.#last) {
       const isLeftOut = this.#newestMs - heartbeat.madeMs > LEFT_OUT_MS;
       if (isLeftOut || nowMs - Math.max(heartbeat.madeMs, renewedMs) > BUSY_MS_MAX)
         this.#last.delete(to);
-      else if ((willPause && !heartbeat.isRepeated) || nowMs - heartbeat.sentMs >= INTERVAL_MS) {
+      else if ((willPause && !heartbeat.isRepeated) || nowMs - heartbeat.sentMs >= intervalMs) {
         const link = linkTo(to);
         heartbeat.sentMs = nowMs;
         heartbeat.isRepeated = true;

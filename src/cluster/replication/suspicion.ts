@@ -28,6 +28,8 @@ const PRIORITY_RANKS = 6;
 const EXCUSES_MAX = 3;
 /** Long work has pauses that no code can divide: a collection of a million objects, or one copy of a long string. */
 const BUSY_TIMEOUTS = 3;
+/** Probes on the link for frames look like heartbeats, and may arrive between a heartbeat and its copy. */
+const HEARTBEATS_KEPT = 8;
 
 interface Report {
   readonly last: Position;
@@ -43,9 +45,10 @@ export class SuspicionDetector {
   #heardMs = Number.NEGATIVE_INFINITY;
   #isStalled = false;
   #isDisconnected = false;
-  /** The sequence of the last heartbeat, and whether that has come twice (node/busy-heartbeats.ts). */
-  #heartbeat = 0;
-  #isBusy = false;
+  /** The sequences of the last heartbeats. */
+  readonly #heartbeats: number[] = [];
+  /** The writer's time of the heartbeat that it repeats (node/busy-heartbeats.ts); undefined once the next one was due and has come. */
+  #repeatedTime: number | undefined = undefined;
   /** Until then, a closed connection or a writer without its quorum may be the result of this member's own pause. */
   #excusedUntilMs = Number.NEGATIVE_INFINITY;
   /** Pauses that have excused the writer since it was last heard with its quorum. */
@@ -92,14 +95,18 @@ export class SuspicionDetector {
     this.#excuseCount = 0;
   }
 
-  onAppend({ epoch, sequence, previous, last }: Append): void {
+  onAppend({ epoch, sequence, previous, last, sendTime }: Append): void {
     if (epoch !== this.#epoch || last > previous.index) return;
-    this.#isBusy = sequence === this.#heartbeat;
-    this.#heartbeat = sequence;
+    if (this.#heartbeats.includes(sequence)) this.#repeatedTime = sendTime;
+    else if (this.#heartbeats.push(sequence) > HEARTBEATS_KEPT) this.#heartbeats.shift();
+    if (sendTime - (this.#repeatedTime ?? sendTime) >= this.#context.options.heartbeatMs)
+      this.#repeatedTime = undefined;
   }
 
   get #silenceMsMax(): number {
-    return this.#context.options.suspicionMs * (this.#isBusy ? BUSY_TIMEOUTS : 1);
+    return (
+      this.#context.options.suspicionMs * (this.#repeatedTime === undefined ? 1 : BUSY_TIMEOUTS)
+    );
   }
 
   onLink(node: string, isUp: boolean): void {
@@ -126,8 +133,8 @@ export class SuspicionDetector {
   onDocument(document: SetState, nowMs: number): void {
     if (document.epoch === this.#epoch) return;
     this.#epoch = document.epoch;
-    this.#heartbeat = 0;
-    this.#isBusy = false;
+    this.#heartbeats.length = 0;
+    this.#repeatedTime = undefined;
     this.#lastSignMs = nowMs;
     this.#heardMs = Number.NEGATIVE_INFINITY;
     this.#isDisconnected = false;

@@ -14,7 +14,7 @@
  *
  * Only the writer declares that a key has expired. A read of a key that has expired by the answer's clock is taken
  * back (EXPIRY_UNDECLARED) and forwarded. So is a job whose input keeps changing: here it would have to run in one turn.
- * A large string that changes during each attempt to copy it (KEEPS_CHANGING) is read at the writer, too.
+ * A large value that changes during each attempt to copy it is read at the writer, too.
  */
 
 import type { Clock } from "../../base/clock.ts";

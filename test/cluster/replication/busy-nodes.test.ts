@@ -2,6 +2,8 @@
 import { expect, setDefaultTimeout, test } from "bun:test";
 import { BusyHeartbeats } from "../../../src/cluster/node/busy-heartbeats.ts";
 import { decodeMessage, encodeMessage } from "../../../src/cluster/replication/message-codec.ts";
+import { DEFAULT_REPLICATION_OPTIONS } from "../../../src/cluster/replication/options.ts";
+import { SuspicionDetector } from "../../../src/cluster/replication/suspicion.ts";
 import type { Link } from "../../../src/cluster/transport/transport.ts";
 import { AbstractCluster } from "./abstract-cluster.ts";
 
@@ -96,6 +98,37 @@ test.each(SEEDS)("a writer that was busy has its plain timeout again (seed %d)",
   node.pausedUntil = SETTLED_MS + 20_000;
   scheduler.run(SETTLED_MS + 2500);
   expect(coordinator.document.epoch).toBeGreaterThan(epoch);
+});
+
+const APPENDS = {
+  heartbeat: { sequence: 1, sendTime: 0 },
+  probe: { sequence: 2, sendTime: 75 },
+  next: { sequence: 3, sendTime: 100 },
+};
+
+test.each([
+  ["heartbeat probe", true],
+  ["heartbeat probe heartbeat", false],
+  ["heartbeat heartbeat probe", false],
+  ["heartbeat heartbeat next probe", true],
+])("a second of silence after %p is suspected: %p", (names, isSuspected) => {
+  const reports: string[] = [];
+  const members = ["a", "b", "c"].map((nodeId) => ({ nodeId, incarnation: 1 }));
+  const document = { epoch: 1, writer: "a", members, writeQuorum: 2 };
+  const previous = { epoch: 1, index: 1 };
+  const context = {
+    ...members[1],
+    options: DEFAULT_REPLICATION_OPTIONS,
+    log: { isComplete: true, table: { last: previous } },
+    out: { send: (to: string) => reports.push(to) },
+    register: { read: () => undefined },
+  };
+  const detector = new SuspicionDetector(context, 0);
+  detector.onDocument(document, 0);
+  for (const name of names.split(" "))
+    detector.onAppend({ epoch: 1, previous, last: 1, ...APPENDS[name] });
+  detector.tick(document, 1000);
+  expect(reports.length > 0).toBe(isSuspected);
 });
 
 test("a writer stays through any number of long commands in one turn", () => {
