@@ -153,6 +153,17 @@ describe("a late sample", () => {
     },
   );
 
+  test.each([
+    ["cancels the lost ones of a sum", 1000, "TS.ADD s 999 -499", ["sum"]],
+    ["equals the mean of an open bucket", 5000, "TS.ADD s 999 1; TS.ADD s 2000 9", ["avg", "twa"]],
+  ])("that %s does not make its bucket whole", async (_, duration, lines, names) => {
+    await create("s", 1000, duration, names);
+    await create("all", 0, duration, names);
+    await toBoth(manySamples("s", 1000, 2));
+    await ask(RESTORE);
+    await expectSame(names, lines);
+  });
+
   test("fills a gap between the results of samples that are lost", async () => {
     const names = ["sum", "count", "min", "max"];
     await create("s", 1000, 100, names);
