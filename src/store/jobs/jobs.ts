@@ -91,8 +91,6 @@ interface Attempt<T> {
   readonly findsExpired: boolean;
   /** Whether the server was full at the start, and let the command run nevertheless. */
   readonly beganFull: boolean;
-  /** Whether the attempt continues while its target's slot moves. The move takes the staged chunks along. */
-  readonly bearsMove: boolean;
   earlier: EarlierWrites | undefined;
   /** Undefined until the last step has run. */
   outcome: { readonly value: T } | CommandError | undefined;
@@ -279,7 +277,6 @@ export class Jobs {
       guard,
       ...time,
       beganFull,
-      bearsMove: plan.isWanted !== undefined,
       earlier: undefined,
       outcome: undefined,
       abandon,
@@ -348,8 +345,7 @@ export class Jobs {
     if (job.target !== undefined) {
       job.selectTarget();
       const { slot } = records;
-      const isMoved = slotMoves.isMoving(slot) || slotMoves.hasLeft(slot);
-      if (isMoved && !attempt.bearsMove) values.guards.break(guard);
+      if (slotMoves.isMoving(slot) || slotMoves.hasLeft(slot)) values.guards.break(guard);
       const { refusal, changeRefusal } = store.housekeeping;
       if (changeRefusal !== undefined) throw new Refusal(changeRefusal);
       // The command runs again, and is refused then if it adds data.
