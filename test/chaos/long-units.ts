@@ -65,7 +65,7 @@ const WIDE_TEXTS = "32";
 /** The document, the filter and the series outgrow their record within a few generations. */
 const WRITE_MODULES = `
   local generation = (redis.call('get', KEYS[1]) or 0) + 1
-  redis.call('json.set', KEYS[7], '$', '{"n":0,"log":[]}', 'nx')
+  redis.call('json.set', KEYS[7], '$', '{"n":0,"v":[1],"log":[]}', 'nx')
   redis.call('json.numincrby', KEYS[7], '$.n', 1)
   redis.call('json.arrappend', KEYS[7], '$.log', cjson.encode({generation, string.rep('j', 900)}))
   redis.call('bf.insert', KEYS[8], 'capacity', 2, 'expansion', 2000, 'items', generation)
@@ -92,7 +92,9 @@ const READ_MODULES = `
   end`;
 
 const CREATE_INDEX =
-  "FT._CREATEIFNX ledgers ON JSON PREFIX 1 ledger: SCHEMA $.n AS n NUMERIC".split(" ");
+  "FT._CREATEIFNX ledgers ON JSON PREFIX 1 ledger: SCHEMA $.n AS n NUMERIC $.v AS v VECTOR FLAT 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2".split(
+    " ",
+  );
 
 /** The first removal is long enough to go in steps. A member that stayed would show in every read. */
 const REMOVE_RANGES = `
@@ -247,8 +249,19 @@ export class LongUnits {
       if (typeof reply === "string") this.#isRefused(ledger, reply);
       else if (reply instanceof Map && reply.get("total_results") !== 1)
         this.#faults.push(`a search misses ${keys[6]} of generation ${generation}`);
+      await this.#findFused(ledger);
       await this.#findSeries(ledger);
     }
+  }
+
+  async #findFused(ledger: Ledger): Promise<void> {
+    const { keys, generation } = ledger;
+    const query = `FT.HYBRID ledgers SEARCH @n>=${generation} VSIM @v AAAA FILTER @n>=${generation} COMBINE RRF 2 WINDOW 10000 LIMIT 0 10000`;
+    const reply = await this.#ask([query.split(" ")]);
+    const isOwn = (row: Map<string, string>) => row.get("__key") === keys[6];
+    if (typeof reply === "string") this.#isRefused(ledger, reply);
+    else if (reply instanceof Map && !reply.get("results").some(isOwn))
+      this.#faults.push(`FT.HYBRID misses ${keys[6]} of generation ${generation}`);
   }
 
   async #findSeries(ledger: Ledger): Promise<void> {
