@@ -292,6 +292,42 @@ test.each([
   await expectSame(NAMES, "TS.ADD s 4155 4", "TS.ADD s 4170 2", "TS.ADD s 4180 -1");
 });
 
+test.each([
+  ["its only sample grows", "s 5100 1", "TS.INCRBY s 2 TIMESTAMP 5100", NAMES],
+  ["a sample precedes its only one", "s 5100 1", "TS.ADD s 5000 4", NAMES],
+  ["its minimum becomes its maximum", "s 5000 3 s 5050 1 s 5100 5", "TS.ADD s 5050 9", NAMES],
+  ["its newest sample changes", "s 5000 3 s 5100 5", "TS.ADD s 5100 4", ["twa"]],
+  [
+    "two changes and a new sample",
+    "s 5000 3 s 5100 5",
+    "TS.MADD s 5000 1 s 5100 9 s 5200 2",
+    NAMES,
+  ],
+])("an import's whole open bucket is right after %s", async (_, samples, line, names) => {
+  await create("s", 950, 9000, names);
+  await create("all", 0, 9000, names);
+  await toBoth(`TS.MADD ${samples}`);
+  await ask(RESTORE);
+  await expectSame(names, line);
+});
+
+test.each([
+  ["is too long to keep its samples", FAR, "PING"],
+  ["is closed and imported", 1995, RESTORE],
+])("a sum keeps its lost negative values if its bucket %s", async (_, duration, line) => {
+  await create("s", 10, duration, ["sum", "first"]);
+  await create("all", 0, duration, ["sum", "first"]);
+  await toBoth(`TS.MADD ${times(1000, (at) => `s ${2 * at} ${at === 0 ? -996 : 1}`).join(" ")}`);
+  await ask(line);
+  await expectSame(["sum"], "TS.ADD s 1991 5");
+});
+
+test("an open sum that is younger than its stored samples is computed from them", async () => {
+  await ask("TS.CREATE s RETENTION 10", manySamples("s", 500), "TS.ALTER s RETENTION 0");
+  await ask("TS.CREATE d; TS.CREATERULE s d AGGREGATION sum 1000; TS.ADD s 500 1");
+  expect(await text("TS.DEL s 495 497; TS.GET d LATEST")).toBe("0,9");
+});
+
 test("only the first change of a newest sample reads a bucket", async () => {
   await create("s", 0, 100);
   await create("all", 0, 100);

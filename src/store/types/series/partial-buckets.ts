@@ -35,15 +35,25 @@ interface Survey {
   readonly now: Bucket;
   /** Their result without the changes that the rule has not taken. */
   readonly former: number;
+  readonly formerCount: number;
+  /** The range of the former values and the new ones. An open `range` has taken both. */
+  readonly widestRange: number;
   /** False if any part of the bucket might give that result, since the values are all equal. */
   readonly isTelling: boolean;
   readonly hasNegative: boolean;
+  /** True if a sample is as old as the lost ones. */
+  readonly hasReload: boolean;
 }
 
-function exceeds({ now, hasNegative }: Survey, result: number): boolean {
+function exceeds(survey: Survey, result: number, state: Bucket | undefined): boolean {
+  const { now, hasNegative, hasReload } = survey;
   const { aggregation, value } = now;
   if (aggregation === Aggregation.min) return value < result;
-  if (aggregation === Aggregation.sum && (hasNegative || result < 0)) return false;
+  if (aggregation === Aggregation.sum) {
+    // Lost values may be negative, so a greater sum alone proves nothing.
+    const hasUntaken = hasReload || (state !== undefined && now.count > state.count);
+    if (!hasUntaken || hasNegative || result < 0) return false;
+  }
   return (now.isTotal || now.hasExtremes) && value > result;
 }
 
@@ -113,38 +123,50 @@ export class PartialBuckets {
     if (result === undefined || state?.count === 0) return true;
     const survey = yield* this.#survey(grid);
     const agrees = (value: number) => value === result || Math.abs(value / result - 1) <= AGREEMENT;
-    if (state?.isMean !== true)
-      return (survey.isTelling && agrees(survey.former)) || exceeds(survey, result);
+    if (grid.aggregation === Aggregation.range && agrees(survey.widestRange)) return true;
+    if (state?.isMean !== true) {
+      const isTelling = survey.isTelling || survey.formerCount === state?.count;
+      return (isTelling && agrees(survey.former)) || exceeds(survey, result, state);
+    }
     // An open mean knows the number of its samples.
     if (survey.now.count !== state.count) return survey.now.count > state.count;
+    if (grid.isWeighted && survey.formerCount === state.count) return true;
     return agrees(survey.former) || agrees(survey.now.value);
   }
 
   *#survey(grid: Bucket): Steps<Survey> {
     const [now, former] = [new Bucket(grid), new Bucket(grid)];
     const spread = new Bucket({ aggregation: Aggregation.range });
+    const widest = new Bucket(spread);
     const hasLine = grid.isWeighted && (yield* this.#formerSample(grid.time, grid.end - 1, 1));
     const before = hasLine ? yield* this.#formerSample(0, grid.start - 1, -1) : undefined;
     const after = hasLine ? yield* this.#formerSample(grid.end, SAMPLE_TIME_MAX, 1) : undefined;
     let hasLostTime = false;
     let hasNegative = false;
+    let hasReload = false;
     former.open(grid.start);
     if (before !== undefined && !Number.isNaN(before.value))
       former.follow(before.time, before.value);
     yield* this.#each(grid.time, grid.end - 1, (time, value, isLost) => {
       now.add(time, value);
       hasNegative ||= value < 0;
+      hasReload ||= isLost;
+      if (!isLost) widest.add(time, value);
       const old = grid.isTotal && !isLost ? value : this.#formerValue(time, value);
       if (old === undefined) return;
       former.add(time, old);
       spread.add(time, old);
+      widest.add(time, old);
       hasLostTime ||= isLost;
     });
     return {
       now,
       former: after === undefined ? former.value : former.close(grid.end, after.time, after.value),
-      isTelling: grid.isTotal || hasLostTime || spread.value > 0,
+      formerCount: former.count,
+      widestRange: widest.value,
+      isTelling: grid.isTotal || grid.hasExtremes || hasLostTime || spread.value > 0,
       hasNegative,
+      hasReload,
     };
   }
 

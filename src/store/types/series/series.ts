@@ -11,6 +11,7 @@
 import { NAN_FORMAT, SERIES_FORMAT } from "../../../base/record/formats.ts";
 import { RecordType } from "../../../base/record/record.ts";
 import {
+  Aggregation,
   countsNan,
   DuplicatePolicy,
   SAMPLE_TIME_MAX,
@@ -224,7 +225,8 @@ export class Series {
     const isExact = bucket.amend(old, value);
     root.writeRule(rule, bucket);
     // A counter changes its newest sample often, and must not read the bucket each time.
-    return isExact || (time === root.lastTime && !bucket.hasExtremes);
+    const hasEarlierFirst = bucket.aggregation === Aggregation.first && bucket.count > 1;
+    return isExact || (time === root.lastTime && hasEarlierFirst);
   }
 
   #isIgnored(time: number, value: number): boolean {
