@@ -203,6 +203,15 @@ describe.each([...KINDS])("links: %s", (kind) => {
     expect(await reply).toEqual([bulk("mine")]);
   });
 
+  test("a client also waits if the lease has lapsed in long turns", async () => {
+    const { lease, hold } = endLease();
+    Object.assign(lease, { lapsedAtMs: -Infinity, awakeSinceMs: performance.now() + 60_000 });
+    const reply = ask(await fixture.connect(), `GET ${own}`);
+    await hold(reply);
+    lease.isCurrent = true;
+    expect(await reply).toEqual([bulk("mine")]);
+  });
+
   test("such a client is closed if the node has missed a change", async () => {
     const earlier = await logIn("alice");
     const endedMs = performance.now();

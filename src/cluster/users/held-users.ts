@@ -80,6 +80,8 @@ export class HeldUsers {
   #isReading = false;
   #isChanged = false;
   #lapseSeenMs: number | undefined = undefined;
+  #tickMs = NEVER;
+  #awakeSinceMs = Number.NEGATIVE_INFINITY;
   #hasWarned = false;
   #isStopped = false;
   #complaint = "";
@@ -133,6 +135,12 @@ export class HeldUsers {
     if (this.isCurrent) return NEVER;
     this.#lapseSeenMs ??= this.#options.clock.monotonicMs();
     return this.#lapseSeenMs;
+  }
+
+  /** The end of the last turn that has delayed the ticks. */
+  get awakeSinceMs(): number {
+    const nowMs = this.#options.clock.monotonicMs();
+    return nowMs - this.#tickMs > 2 * TICK_MS && !this.#isStopped ? nowMs : this.#awakeSinceMs;
   }
 
   /** Resolves when this node or another one may have another version or lease, or within TICK_MS. REQUIRES: a document. */
@@ -224,14 +232,16 @@ export class HeldUsers {
 
   #tick(): void {
     const { clock, logger, topology, nodeId } = this.#options;
+    this.#awakeSinceMs = this.awakeSinceMs;
+    this.#tickMs = clock.monotonicMs();
     const witnesses = [...(this.#entry?.witnesses ?? []), ...(this.#proposed ?? [])];
     // Any node may bring the change for which this one is fenced.
     const others = this.isCurrent ? [] : topology.value.othersThan(nodeId).map(({ id }) => id);
     for (const id of new Set([...witnesses, ...others])) this.#ask(id, undefined);
     if (this.#leaseEndMs - clock.monotonicMs() < SHORT_LEASE_MS) this.#read();
     // A long command outlasts the lease, too, and the next answers renew it.
-    const isLasting = clock.monotonicMs() - this.lapsedAtMs >= TICK_MS;
-    if (this.#hasWarned !== isLasting) {
+    const isLasting = this.#tickMs - Math.max(this.lapsedAtMs, this.#awakeSinceMs) >= TICK_MS;
+    if (this.#hasWarned ? this.isCurrent : isLasting) {
       this.#hasWarned = !this.#hasWarned;
       if (this.#hasWarned) logger.warn({}, LAPSED);
       else logger.info({}, "the users are confirmed: this node serves clients again");

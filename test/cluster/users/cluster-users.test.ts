@@ -1,4 +1,4 @@
-import { describe, expect, test } from "bun:test";
+import { describe, expect, spyOn, test } from "bun:test";
 import {
   clusterDocument,
   hasUsers,
@@ -315,6 +315,21 @@ describe("a node", () => {
     expect(admitting(world)).toEqual([0, 1]);
     world.pass(1000);
     expect(world.lines.filter((line) => line.includes("serves no client"))).toHaveLength(1);
+  });
+
+  test("does not count its own long turns as time without an answer", () => {
+    const world = withAlice(3);
+    const { held } = world.nodes[2]!.users;
+    world.pass(2000);
+    expect(held.awakeSinceMs).toBe(Number.NEGATIVE_INFINITY);
+    const monotonicMs = world.clock.monotonicMs.bind(world.clock);
+    using _ = spyOn(world.clock, "monotonicMs").mockImplementation(() => monotonicMs() + 6000);
+    const endMs = world.clock.monotonicMs();
+    expect([held.isCurrent, held.awakeSinceMs]).toEqual([false, endMs]);
+    world.pass(3000);
+    expect(held.isCurrent).toBe(true);
+    expect(held.awakeSinceMs).toBeWithin(endMs, endMs + 1000);
+    expect(world.lines.filter((line) => line.includes("serves no client"))).toEqual([]);
   });
 
   test("does not rely on witnesses that a write of unknown outcome may have replaced", () => {
