@@ -3,7 +3,7 @@
  * collections can last longer than cluster-writer-timeout, and the next writer would be no faster.
  *
  * The core is not asked, since a unit may be open. To a replica the copy is a message that the network has duplicated. It has the
- * old time, so it renews no lease. Until the next new heartbeat, the replica allows a longer silence (replication/suspicion.ts).
+ * old time, so it renews no lease. The replica then allows a longer silence (replication/suspicion.ts).
  */
 import type { Clock } from "../../base/clock.ts";
 import type { Message } from "../replication/message.ts";

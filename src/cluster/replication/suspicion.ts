@@ -28,6 +28,8 @@ const PRIORITY_RANKS = 6;
 const EXCUSES_MAX = 3;
 /** Long work has pauses that no code can divide: a collection of a million objects, or one copy of a long string. */
 const BUSY_TIMEOUTS = 3;
+/** The garbage of long work is collected after it. So a writer counts as busy for as long again, up to this time. */
+const AFTERMATH_MS_MAX = 5000;
 /** Probes on the link for frames look like heartbeats, and may arrive between a heartbeat and its copy. */
 const HEARTBEATS_KEPT = 8;
 
@@ -49,6 +51,9 @@ export class SuspicionDetector {
   readonly #heartbeats: number[] = [];
   /** The writer's time of the heartbeat that it repeats (node/busy-heartbeats.ts); undefined once the next one was due and has come. */
   #repeatedTime: number | undefined = undefined;
+  /** On the writer's clock, too. */
+  #aftermathEnd = Number.NEGATIVE_INFINITY;
+  #isBusy = false;
   /** Until then, a closed connection or a writer without its quorum may be the result of this member's own pause. */
   #excusedUntilMs = Number.NEGATIVE_INFINITY;
   /** Pauses that have excused the writer since it was last heard with its quorum. */
@@ -99,14 +104,18 @@ export class SuspicionDetector {
     if (epoch !== this.#epoch || last > previous.index) return;
     if (this.#heartbeats.includes(sequence)) this.#repeatedTime = sendTime;
     else if (this.#heartbeats.push(sequence) > HEARTBEATS_KEPT) this.#heartbeats.shift();
-    if (sendTime - (this.#repeatedTime ?? sendTime) >= this.#context.options.heartbeatMs)
+    const lateMs = sendTime - (this.#repeatedTime ?? sendTime) - this.#context.options.heartbeatMs;
+    if (lateMs >= 0) {
+      const end = sendTime + Math.min(lateMs, AFTERMATH_MS_MAX);
+      this.#aftermathEnd = Math.max(this.#aftermathEnd, end);
       this.#repeatedTime = undefined;
+    }
+    this.#isBusy =
+      this.#repeatedTime !== undefined || (this.#isBusy && sendTime < this.#aftermathEnd);
   }
 
   get #silenceMsMax(): number {
-    return (
-      this.#context.options.suspicionMs * (this.#repeatedTime === undefined ? 1 : BUSY_TIMEOUTS)
-    );
+    return this.#context.options.suspicionMs * (this.#isBusy ? BUSY_TIMEOUTS : 1);
   }
 
   onLink(node: string, isUp: boolean): void {
@@ -134,6 +143,8 @@ export class SuspicionDetector {
     if (document.epoch === this.#epoch) return;
     this.#epoch = document.epoch;
     this.#heartbeats.length = 0;
+    this.#aftermathEnd = Number.NEGATIVE_INFINITY;
+    this.#isBusy = false;
     this.#repeatedTime = undefined;
     this.#lastSignMs = nowMs;
     this.#heardMs = Number.NEGATIVE_INFINITY;

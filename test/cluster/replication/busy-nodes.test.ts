@@ -93,10 +93,10 @@ test.each(SEEDS)("a writer that was busy has its plain timeout again (seed %d)",
   const { epoch, writer } = coordinator.document;
   const node = cluster.nodes.find(({ nodeId }) => nodeId === writer)!;
   node.pausedUntil = SETTLED_MS + 1000;
-  scheduler.run(SETTLED_MS + 1500);
+  scheduler.run(SETTLED_MS + 2500);
   expect(coordinator.document.epoch).toBe(epoch);
   node.pausedUntil = SETTLED_MS + 20_000;
-  scheduler.run(SETTLED_MS + 2500);
+  scheduler.run(SETTLED_MS + 3500);
   expect(coordinator.document.epoch).toBeGreaterThan(epoch);
 });
 
@@ -104,6 +104,9 @@ const APPENDS = {
   heartbeat: { sequence: 1, sendTime: 0 },
   probe: { sequence: 2, sendTime: 75 },
   next: { sequence: 3, sendTime: 100 },
+  late: { sequence: 4, sendTime: 9000 },
+  soon: { sequence: 5, sendTime: 13_000 },
+  calm: { sequence: 6, sendTime: 14_000 },
 };
 
 test.each([
@@ -111,6 +114,9 @@ test.each([
   ["heartbeat probe heartbeat", false],
   ["heartbeat heartbeat probe", false],
   ["heartbeat heartbeat next probe", true],
+  ["heartbeat heartbeat late soon", false],
+  ["heartbeat heartbeat late calm", true],
+  ["heartbeat late", true],
 ])("a second of silence after %p is suspected: %p", (names, isSuspected) => {
   const reports: string[] = [];
   const members = ["a", "b", "c"].map((nodeId) => ({ nodeId, incarnation: 1 }));
