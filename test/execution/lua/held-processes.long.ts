@@ -30,6 +30,9 @@ describe("in a plain cluster", () => {
     const script = `local before=redis.call('get',KEYS[1]) while before==redis.call('get',KEYS[1]) do end`;
     const readers = await Promise.all(replicas.map(({ port }) => RawConnection.open(port)));
     for (const reader of readers) await askValue(reader, "READONLY");
+    // A read that is not confirmed in time would go to the writer.
+    for (const reader of readers)
+      expect(await askValue(reader, "CLIENT", "READS", "STALE")).toBe("OK");
     const replies = readers.map((reader) => askText(reader, "EVAL_RO", script, "1", "seen"));
     for (const { port } of replicas) await untilBusy(port);
     expect(await writer!.ask("SET", "seen", "1")).toBe("OK");
