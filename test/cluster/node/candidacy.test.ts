@@ -32,7 +32,7 @@ function start(priority: number, isManualOnly = false, other: Partial<LayoutNode
   const candidacy: Candidacy = new Candidacy({
     clock,
     logger,
-    topology: new CurrentTopology(new Topology(1, [], undefined, [], { sets: [], nodes })),
+    topology: new CurrentTopology(new Topology(1, [], undefined, [], () => ({ sets: [], nodes }))),
     preference: { priority, isManualOnly },
     onPriority: () => announced.push(candidacy.priority),
   });

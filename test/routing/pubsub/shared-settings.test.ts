@@ -32,7 +32,7 @@ class SettingsNode {
       nodeId,
       logger: { warn: (fields: unknown) => void this.warnings.push(fields) },
       topology: new CurrentTopology(
-        new Topology(0, [], undefined, [], { sets: [], nodes }),
+        new Topology(0, [], undefined, [], () => ({ sets: [], nodes })),
         "plain",
       ),
       clock: { wallMs: () => ++nowMs + this.skewMs, monotonicMs: () => ++nowMs - bootMs } as Clock,
