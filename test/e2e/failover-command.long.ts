@@ -19,8 +19,12 @@ const ask = async (node: ClusterProcess, line: string) => `${await node.ask(...l
 const to = ({ port }: ClusterProcess) => `FAILOVER TO 127.0.0.1 ${port}`;
 const untilSays = (node: ClusterProcess, line: string, pattern: RegExp) =>
   until(`${line} gives ${pattern}`, async () => pattern.test(await ask(node, line)));
-const untilLeads = (node: ClusterProcess) =>
-  untilSays(node, "INFO dkv", /(kind=member,state=online.*){2}/s);
+
+/** A new writer has its members a moment before it serves. */
+async function untilLeads(node: ClusterProcess): Promise<void> {
+  await untilSays(node, "ROLE", /^master/);
+  await untilSays(node, "INFO dkv", /(kind=member,state=online.*){2}/s);
+}
 
 test("FAILOVER refuses a replica, an unknown target and FORCE", async () => {
   await untilLeads(first);
