@@ -34,6 +34,7 @@ describe.skipIf(MISSING !== "")("a cluster of one set with three ZooKeeper serve
     await node.exited();
     node.launch(flags);
     await cluster.untilServing();
+    expect(node.isRunning, node.output.slice(-3000)).toBe(true);
   }
 
   /** Starts the node anew until it has chosen this server. */
@@ -52,10 +53,14 @@ describe.skipIf(MISSING !== "")("a cluster of one set with three ZooKeeper serve
     const server = cluster.zookeeper.servers[modes.indexOf("follower")]!;
     await restart(writer, WRITER_FLAGS);
     for (const node of survivors) await connectTo(server, node);
-    await until("the writer is the one that is to be lost", async () => {
-      await writer.ask("CLUSTER", "FAILOVER");
-      return (await cluster.writerOf("key")) === writer;
-    });
+    await until(
+      "the writer is the one that is to be lost",
+      async () => {
+        await writer.ask("CLUSTER", "FAILOVER");
+        return (await cluster.writerOf("key")) === writer;
+      },
+      () => cluster.nodes.map(({ output }) => output.slice(-3000)).join("\n---\n"),
+    );
     const writerId = await writer.ask("CLUSTER", "MYID");
 
     server.pause();
