@@ -127,7 +127,7 @@ async function measure(
     evicted: Number((await info(server.port, "stats")).get("evicted_keys")),
     diskBytes,
   };
-  await server.crash();
+  await server.kill();
   if (!options.keep) rmSync(server.options.directory, { recursive: true });
   return result;
 }

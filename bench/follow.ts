@@ -92,7 +92,7 @@ async function measure(workspace: Workspace, way: string, options: FollowOptions
     return { way, rate, catchUpSeconds, copies, sourceMicros, dkvMicros, toolMicros };
   } finally {
     tool?.kill("SIGKILL");
-    await Promise.all([tool?.exited, source.crash(), dkv.crash()]);
+    await Promise.all([tool?.exited, source.kill(), dkv.kill()]);
   }
 }
 

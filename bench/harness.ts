@@ -5,22 +5,14 @@
  * when the benchmark ends, however it ends. Servers' own output goes to `<directory>.log`, shown when one fails to start.
  */
 
-import {
-  closeSync,
-  existsSync,
-  mkdirSync,
-  mkdtempSync,
-  openSync,
-  readFileSync,
-  rmSync,
-} from "node:fs";
+import { existsSync, mkdirSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
+import { LocalProcess } from "../scripts/start/local-process.ts";
 import { command, info } from "./client.ts";
 import { cpuSeconds, othersCpuSeconds } from "./process-stats.ts";
 
 const START_DEADLINE_MS = 120_000;
-const STOP_DEADLINE_MS = 15_000;
 const QUIET_WINDOW_MS = 200;
 const MACHINE_WINDOW_MS = 500;
 
@@ -203,7 +195,7 @@ export class Workspace {
   }
 
   close(): void {
-    for (const server of this.#servers) server.killNow();
+    for (const server of this.#servers) void server.kill();
     if (!this.#keep) rmSync(this.root, { recursive: true, force: true });
   }
 
@@ -221,14 +213,14 @@ export class Workspace {
   }
 }
 
-export class ServerProcess {
+export class ServerProcess extends LocalProcess {
   readonly kind: ServerKind;
   readonly options: LaunchOptions;
   /** From process creation to the first PONG. */
   readyMs = 0;
-  #process: Bun.Subprocess | undefined = undefined;
 
   constructor(kind: ServerKind, options: LaunchOptions) {
+    super(`${options.directory}.log`);
     this.kind = kind;
     this.options = options;
   }
@@ -237,55 +229,19 @@ export class ServerProcess {
     return this.options.port;
   }
 
-  get pid(): number {
-    return this.#process?.pid ?? -1;
-  }
-
   get name(): string {
     return this.kind.name;
   }
 
-  get isRunning(): boolean {
-    return this.#process?.exitCode === null && this.#process.signalCode === null;
-  }
-
   /** Starts the process on its directory, fresh or not, and waits for PONG. */
   async launch(deadlineMs = START_DEADLINE_MS): Promise<void> {
-    const logPath = `${this.options.directory}.log`;
-    const log = openSync(logPath, "a");
     const commandLine = this.kind.commandLine(this.options);
     const startedAt = performance.now();
-    this.#process = Bun.spawn(commandLine, { stdin: "ignore", stdout: log, stderr: log });
-    closeSync(log);
-    while (!(await this.#answersPing())) {
-      const waitedMs = performance.now() - startedAt;
-      if (this.#process.exitCode !== null || waitedMs > deadlineMs) {
-        const tail = readFileSync(logPath, "utf8").trim().split("\n").slice(-15).join("\n");
-        throw new SetupError(`${this.name} did not start: ${commandLine.join(" ")}\n${tail}`);
-      }
-      await Bun.sleep(5);
-    }
+    this.spawn(commandLine);
+    await this.untilAnswering(deadlineMs, () => this.#answersPing(), 5).catch((error: Error) => {
+      throw new SetupError(`${this.name}: ${error.message}`);
+    });
     this.readyMs = performance.now() - startedAt;
-  }
-
-  /** SIGTERM, then SIGKILL after a while. */
-  async stop(): Promise<void> {
-    const running = this.#process;
-    if (running === undefined) return;
-    running.kill("SIGTERM");
-    const timer = setTimeout(() => running.kill("SIGKILL"), STOP_DEADLINE_MS);
-    await running.exited;
-    clearTimeout(timer);
-  }
-
-  /** kill -9, and waits until the process is gone. */
-  async crash(): Promise<void> {
-    this.#process?.kill("SIGKILL");
-    await this.#process?.exited;
-  }
-
-  killNow(): void {
-    if (this.#process?.exitCode === null) this.#process.kill("SIGKILL");
   }
 
   cpuSeconds(): number {

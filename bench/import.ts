@@ -175,7 +175,7 @@ async function measure(
   const [cpuSeconds, peakBytes] = [server.cpuSeconds(), peakResidentBytes(server.pid)];
   const count = Number(await command(server.port, ...data.counter));
   if (count !== data.count) throw new Violation(`${kind.name} has ${count} of ${data.count}`);
-  await server.crash();
+  await server.kill();
   rmSync(server.options.directory, { recursive: true });
   return { server: kind.name, seconds, cpuSeconds, peakBytes };
 }

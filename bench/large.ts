@@ -220,7 +220,7 @@ class LargeRun {
     const burst = Math.min(keys, Math.ceil(BURST_BYTES / RECORD_BYTES));
     this.#progress.show("crash: overwriting, then kill -9");
     await runLoad(this.#loadSpec({ kind: "fill", keys: burst, seed: 15 }, undefined));
-    await this.#server.crash();
+    await this.#server.kill();
     const logBytes = this.#logBytes();
     this.#progress.show(`restarting with ${mebibytes(logBytes)} of log`);
     await this.#server.launch();

@@ -123,7 +123,7 @@ export async function measureNoisy(
   const afterRun = await readBack(port, hostile, values);
   const rss = { before, peak: memory.peak, median: memory.median };
   memory.stop();
-  await server.crash();
+  await server.kill();
   await server.launch();
   const afterCrash = await readBack(port, hostile, values);
   progress.done();

@@ -52,7 +52,7 @@ async function scan(options: ScanBenchOptions): Promise<number> {
     const [from, to] = [source, dkv].map(({ port }) => `redis://127.0.0.1:${port}`);
     results.push({ data, ...(await runTool(["import", from!, "-u", to!, "--scan"])) });
     results.push({ data, ...(await runTool(["verify", from!, to!])) });
-    await Promise.all([source.crash(), dkv.crash()]);
+    await Promise.all([source.kill(), dkv.kill()]);
   }
   printTable(
     `${items} keys or fields of 100 bytes`,

@@ -22,7 +22,8 @@ import { headline, statusTable } from "../src/tools/cluster/cluster-report.ts";
 import { styleFor } from "../src/tools/terminal/text-table.ts";
 import { ToolError } from "../src/tools/tool-error.ts";
 import { ClusterDirectory, type ClusterShape, type Mode } from "./cluster-directory.ts";
-import { LocalProcess } from "./local-process.ts";
+import { DetachedProcess } from "./detached-process.ts";
+import { isListening } from "./start/ports.ts";
 import { missingForZookeeper, zookeeperCommand } from "./zookeeper-server.ts";
 
 const ROOT = join(import.meta.dirname, "..");
@@ -31,8 +32,6 @@ const READY_MS_MAX = 120_000;
 const SHARE_MS_MAX = 600_000;
 const POLL_MS = 200;
 const PROGRESS_MS = 2000;
-/** Nodes' own limit for what is in flight, and then some. */
-const STOP_MS_MAX = 15_000;
 const DIRECTORIES = { sharded: "data/cluster", plain: "data/plain" };
 const SHARDED_SETS = 2;
 /** As from Redis's 6379 to Sentinel's 26379. */
@@ -127,7 +126,7 @@ function fail(text: string): never {
   process.exit(1);
 }
 
-function startZookeeper({ path, zookeeperPort: port }: ClusterDirectory): LocalProcess {
+function startZookeeper({ path, zookeeperPort: port }: ClusterDirectory): DetachedProcess {
   const missing = missingForZookeeper();
   if (missing !== "") {
     fail(
@@ -146,20 +145,15 @@ function startZookeeper({ path, zookeeperPort: port }: ClusterDirectory): LocalP
     ].join("\n"),
   );
   const logFile = join(home, "log");
-  return new LocalProcess({
-    name: "ZooKeeper",
-    command: zookeeperCommand({ configFile, logFile, isDurable: true }),
-    outputFile: join(home, "output"),
-  });
+  const command = zookeeperCommand({ configFile, logFile, isDurable: true });
+  return new DetachedProcess("ZooKeeper", command, join(home, "output"));
 }
 
-function startNode(directory: ClusterDirectory, port: number): LocalProcess {
-  return new LocalProcess({
-    name: `node ${port}`,
-    command: [process.execPath, ...process.execArgv, MAIN, directory.configFile(port)],
-    outputFile: directory.logFile(port),
-    onLine: (line) => tell(port, line),
-  });
+function startNode(directory: ClusterDirectory, port: number): DetachedProcess {
+  const command = [process.execPath, ...process.execArgv, MAIN, directory.configFile(port)];
+  const node = new DetachedProcess(`node ${port}`, command, directory.logFile(port));
+  node.onLine = (line) => tell(port, line);
+  return node;
 }
 
 /** Says what its log says of roles; the rest stays in the file. */
@@ -169,22 +163,20 @@ function tell(port: number, line: string): void {
   say(`${style.strong(`${port}`)} is the writer of its replica set (epoch ${epoch})`);
 }
 
-let zookeeper: LocalProcess | undefined;
-const nodes = new Map<number, LocalProcess>();
+let zookeeper: DetachedProcess | undefined;
+const nodes = new Map<number, DetachedProcess>();
 let isStopping = false;
 
 async function stopAll(): Promise<void> {
   isStopping = true;
   say("\nstopping: writers hand over, everything is synced");
   // ZooKeeper last: nodes tell it that they go.
-  for (const each of [...nodes.values()].reverse()) each.stop();
-  await Promise.all([...nodes.values()].map((each) => each.ended(STOP_MS_MAX)));
-  zookeeper?.stop();
-  await zookeeper?.ended(STOP_MS_MAX);
+  await Promise.all([...nodes.values()].reverse().map((each) => each.stop()));
+  await zookeeper?.stop();
 }
 
 /** Whatever is configured and has not been started by this run. */
-function startNodes(directory: ClusterDirectory): LocalProcess[] {
+function startNodes(directory: ClusterDirectory): DetachedProcess[] {
   if (isStopping) return [];
   const ports = directory.ports().filter((port) => !nodes.has(port));
   for (const port of ports) nodes.set(port, startNode(directory, port));
@@ -260,8 +252,8 @@ function startFlags(): string {
 }
 
 /** What is killed stays dead until Enter, so that one can watch what becomes of the cluster. */
-function watchForEnd(each: LocalProcess, again: string): void {
-  void each.ended().then(() => {
+function watchForEnd(each: DetachedProcess, again: string): void {
+  void each.exited().then(() => {
     if (!isStopping) say(`${style.bad(`${each.name} has ended`)} (${each.howItEnded}); ${again}`);
   });
 }
@@ -271,7 +263,7 @@ function watchZookeeper(): void {
   if (zookeeper !== undefined) watchForEnd(zookeeper, again);
 }
 
-function watchForEnds(started: readonly LocalProcess[]): void {
+function watchForEnds(started: readonly DetachedProcess[]): void {
   for (const each of started) {
     const byHand = `to start it again: bin/dkv server ${near(each.command.at(-1)!)}`;
     watchForEnd(each, process.stdin.isTTY ? "Enter starts it again" : byHand);
@@ -343,16 +335,6 @@ function cameraOn({ firstPort: port }: ClusterDirectory): ClusterCamera {
     clock: new SystemClock(),
     password: "",
   });
-}
-
-async function isListening(port: number): Promise<boolean> {
-  try {
-    const socket = await Bun.connect({ hostname: "127.0.0.1", port, socket: { data: () => {} } });
-    socket.end();
-    return true;
-  } catch {
-    return false;
-  }
 }
 
 async function refuseIfRunning({ firstPort, zookeeperPort }: ClusterDirectory): Promise<void> {

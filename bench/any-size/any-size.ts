@@ -301,7 +301,7 @@ async function anySize(options: AnySizeOptions): Promise<number> {
       ...options,
       members: Math.ceil(options.members / (2 * BATCH)) * 2 * BATCH,
     });
-    await server.crash();
+    await server.kill();
     return run.rows;
   };
   const results = [];

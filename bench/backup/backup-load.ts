@@ -82,7 +82,7 @@ class Contender {
       gaps: (await backupField(this.#server, "gaps")) || 0,
       rounds: this.#rounds,
     };
-    await this.#server.crash();
+    await this.#server.kill();
     for (const path of this.#options.keep ? [] : [this.#server.options.directory, this.#repository])
       rmSync(path, { recursive: true, force: true });
     return result;

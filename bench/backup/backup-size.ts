@@ -106,7 +106,7 @@ async function restore(
   const cpuSeconds = Number(cpuTime.total) / 1e6 + server.cpuSeconds();
   const count = Number(await command(server.port, "DBSIZE"));
   if (count !== keys) throw new Violation(`the restored server has ${count} of ${keys} keys`);
-  await server.crash();
+  await server.kill();
   fs.rmSync(directory, { recursive: true });
   return { seconds, cpuSeconds, peakBytes: maxRSS };
 }
@@ -209,7 +209,7 @@ export async function measureSize(
   const repository = repositoryIn(workspace, "repository", options.isEncrypted);
   const kind = archivingKind(filled.kind, repository, "--backup-rate", "0");
   const server = new ServerProcess(kind, filled.options);
-  process.on("exit", () => server.killNow());
+  process.on("exit", () => void server.kill());
   // The base begins with the start, so the start counts.
   const baseSeconds = await secondsOf(async () => {
     await server.launch(WAIT_MS_MAX);
@@ -241,6 +241,6 @@ export async function measureSize(
     : undefined;
   if (increment !== undefined)
     budgets.push(atMost("increment over the compressed log", increment.ratio, INCREMENT_RATIO_MAX));
-  await server.crash();
+  await server.kill();
   return { size, increment };
 }

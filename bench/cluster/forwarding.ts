@@ -212,8 +212,8 @@ async function forwarding(options: ForwardOptions): Promise<number> {
         else cells.push(await measureCell(pair, test, pipeline, options));
       }
     }
-    await pair.entry.crash();
-    await pair.owner.crash();
+    await pair.entry.kill();
+    await pair.owner.kill();
   }
   await zookeeper.stop();
   workspace.close();

@@ -7,6 +7,7 @@
  * The writer's role moves between dkv's processes: `writer` asks them. All are on loopback of this machine.
  */
 
+import { makeUntil } from "../../scripts/start/waiting.ts";
 import { freePort } from "../../test/support/ports.ts";
 import { whyNoZookeeper, Zookeeper } from "../../test/support/zookeeper.ts";
 import { info } from "../client.ts";
@@ -229,11 +230,4 @@ export class RedisGroup implements Group {
   }
 }
 
-/** Waits for `isDone`; throws with `what` when it takes too long. */
-export async function until(what: string, isDone: () => Promise<boolean>): Promise<void> {
-  const deadline = performance.now() + WAIT_MS_MAX;
-  while (!(await isDone())) {
-    if (performance.now() > deadline) throw new Error(`not in time: ${what}`);
-    await Bun.sleep(POLL_MS);
-  }
-}
+export const until = makeUntil(WAIT_MS_MAX, POLL_MS);

@@ -9,6 +9,7 @@
 import { randomBytes } from "node:crypto";
 import { mkdirSync, readFileSync, statfsSync } from "node:fs";
 import { rm } from "node:fs/promises";
+import { holdsWithin } from "../../scripts/start/waiting.ts";
 import { healingText, readHealing } from "../../src/base/slots/healing-report.ts";
 import { bytesText } from "../../src/base/text/figures.ts";
 import { command, encodeCommand, info, pipeline } from "../client.ts";
@@ -112,7 +113,7 @@ class Lifecycle {
     await this.#phase("lost disk", () => this.#loseDisk());
     await this.#phase("killed primary", async () => {
       const writer = await this.#writer();
-      await writer.crash();
+      await writer.kill();
       await load.nextAcknowledgement();
       this.#knownEpoch = await this.#epoch();
       await writer.launch(PHASE_MS_MAX);
@@ -216,7 +217,7 @@ class Lifecycle {
   async #loseDisk(): Promise<void> {
     const writer = await this.#writer();
     const replica = this.#group.processes.find((node) => node !== writer)!;
-    await replica.crash();
+    await replica.kill();
     await rm(replica.options.directory, { recursive: true });
     mkdirSync(replica.options.directory);
     await replica.launch(PHASE_MS_MAX);
@@ -263,11 +264,7 @@ class Lifecycle {
   }
 
   async #until(what: string, isDone: () => Promise<boolean>, msMax = PHASE_MS_MAX): Promise<void> {
-    const deadlineMs = performance.now() + msMax;
-    while (!(await isDone())) {
-      if (performance.now() > deadlineMs) throw new Violation(`not in time: ${what}`);
-      await Bun.sleep(LOOK_MS);
-    }
+    if (!(await holdsWithin(msMax, isDone, LOOK_MS))) throw new Violation(`not in time: ${what}`);
   }
 
   /** Checks the number of keys, and the values of a sample. */
@@ -374,7 +371,7 @@ async function lifecycle(flags: LifecycleFlags): Promise<number> {
       printRule(run.phases, sizeBytes(options.maxmemory));
     });
   console.log("no write lost; one failover; all disks have shrunk");
-  await Promise.all(group.processes.map((node) => node.crash()));
+  await Promise.all(group.processes.map((node) => node.kill()));
   await group.stop();
   const { busyCoresBefore } = workspace;
   await saveResults(

@@ -197,7 +197,7 @@ class ManySets {
   }
 
   async #kill(victim: ServerProcess): Promise<void> {
-    await victim.crash();
+    await victim.kill();
     await poll("another writer serves", async () => {
       const writers = await this.#writers();
       return !writers.includes(victim.port) && !writers.includes(undefined);

@@ -180,7 +180,7 @@ async function measureCell(
   const destinationCpuSeconds = destination.cpuSeconds() - destinationBefore;
   const arrived = Number(await command(destination.port, "DBSIZE"));
   if (arrived !== keys) throw new Violation(`${arrived} of ${keys} keys are there after the move`);
-  for (const node of nodes) await node.crash();
+  for (const node of nodes) await node.kill();
   for (const proxy of proxies) proxy.stop();
   return { valueBytes, delayMs, bytes, ms, frozenMs, sourceCpuSeconds, destinationCpuSeconds };
 }

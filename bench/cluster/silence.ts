@@ -72,7 +72,7 @@ async function silence(flags: CommonFlags): Promise<number> {
         seconds.push(await measure(group, zookeeper, mode));
       results.push({ mode, times, seconds });
     }
-    await Promise.all(group.processes.map((node) => node.crash()));
+    await Promise.all(group.processes.map((node) => node.kill()));
     await zookeeper.stop();
   }
   workspace.close();

@@ -101,7 +101,7 @@ class Takeovers {
     return await this.#underLoad(name, async (load) => {
       const writer = await this.#group.writer();
       const killedAt = performance.now();
-      await writer.crash();
+      await writer.kill();
       const answeredAt = await load.nextAcknowledgement();
       const timeline = this.#timeline(killedAt, answeredAt);
       await Bun.sleep(CALM_MS);

@@ -200,7 +200,7 @@ async function runCell(
   const logBefore = await server.logBytes();
   const measured = await measure(server, load, QUIET_MS);
   const logged = (await server.logBytes()) - logBefore;
-  if (group.isNewProcess) await server.crash();
+  if (group.isNewProcess) await server.kill();
   return { ...measured, logBytes: logged < 0 ? undefined : logged / requests };
 }
 

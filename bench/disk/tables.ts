@@ -129,7 +129,7 @@ class TablesRun {
   }
 
   async #start(roles: readonly Role[]): Promise<void> {
-    for (const server of this.#servers.values()) await server.crash();
+    for (const server of this.#servers.values()) await server.kill();
     this.#servers.clear();
     for (const role of roles) {
       const kind = this.#kinds[role];

@@ -129,7 +129,7 @@ async function killAndReadBack(run: LatencyRun, group: Group, application: Appli
   const writing = application.write(run.options.growthRate, KILL_SECONDS);
   await Bun.sleep((KILL_SECONDS * 1000) / 2);
   const killedMs = performance.now();
-  await primary.crash();
+  await primary.kill();
   const { port } = await servingPrimary(group);
   const servedMs = performance.now();
   await writing;

@@ -86,7 +86,7 @@ export async function alternate<Contender extends { readonly name: string }>(
 
 /** Kills the servers and removes their files, which the kernel would otherwise write during the next part. */
 export async function discard(run: LatencyRun, servers: readonly ServerProcess[]): Promise<void> {
-  await Promise.all(servers.map((server) => server.crash()));
+  await Promise.all(servers.map((server) => server.kill()));
   if (run.options.keep) return;
   for (const { options } of servers) rmSync(options.directory, { recursive: true, force: true });
 }

@@ -96,7 +96,7 @@ async function failoverRound(run: LatencyRun, group: Group, round: number) {
   await group.untilComplete();
   await Promise.all(group.processes.map((node) => node.settle(SETTLE_MS_MAX)));
   await prepare(run, run.options.coldSeconds, run.options.rounds + round);
-  await (await group.writer()).crash();
+  await (await group.writer()).kill();
   return await sample(run, await servingPrimary(group));
 }
 

@@ -105,7 +105,7 @@ async function startNodes(
       { ...kind, commandLine: (options) => [...kind.commandLine(options), ...more] },
       settings,
     );
-    return { nodes: [server], stop: () => server.crash() };
+    return { nodes: [server], stop: () => server.kill() };
   }
   requireZookeeper();
   const group = await DkvGroup.start(workspace, settings, ["--cluster-mode", "plain", ...more]);

@@ -163,7 +163,7 @@ async function streams(options: StreamsOptions): Promise<number> {
         progress.show(describe(cell));
         cells.push(await measureCell(options, servers, cell));
       }
-    for (const server of contenderList(servers)) await server.crash();
+    for (const server of contenderList(servers)) await server.kill();
   }
   workspace.close();
   progress.done();

@@ -15,6 +15,7 @@ import { configurationText, type Setting } from "./configuration.ts";
 import type { EnsemblePort } from "./ensemble-port.ts";
 import { NodeProcess } from "./node-process.ts";
 import { HOST, reservePort } from "./ports.ts";
+import { type Condition, holdsWithin } from "./waiting.ts";
 
 export interface Plan {
   readonly nodeCount: number;
@@ -32,8 +33,7 @@ const NO_QUORUM = "too few nodes run to have a writer: call start() of a node th
 
 export class Deployment {
   readonly #directory: string;
-  readonly #clock = new SystemClock();
-  readonly #ensemble = new MemoryEnsemble(this.#clock);
+  readonly #ensemble = new MemoryEnsemble(new SystemClock());
   readonly #nodes: NodeProcess[] = [];
   #hasHttp = false;
   /** The ports of the balancers, or those of the only node. */
@@ -180,15 +180,10 @@ export class Deployment {
     await this.writer();
   }
 
-  async #until(problem: string, isDone: () => boolean | Promise<boolean>): Promise<void> {
-    const endMs = this.#clock.monotonicMs() + WAIT_MS_MAX;
-    while (!(await isDone())) {
-      if (this.#clock.monotonicMs() > endMs) {
-        const logs = this.#nodes.map((node) => `port ${node.port}: ${node.complaints()}`);
-        throw new Error([`${problem} after ${WAIT_MS_MAX / 1000} s`, ...logs].join("\n"));
-      }
-      await Bun.sleep(POLL_MS);
-    }
+  async #until(problem: string, isDone: Condition): Promise<void> {
+    if (await holdsWithin(WAIT_MS_MAX, isDone, POLL_MS)) return;
+    const logs = this.#nodes.map((node) => `port ${node.port}: ${node.complaints()}`);
+    throw new Error([`${problem} after ${WAIT_MS_MAX / 1000} s`, ...logs].join("\n"));
   }
 }
 

@@ -3,9 +3,11 @@
  *
  *     <directory>/        its data        <directory>.conf    its directives        <directory>.log    its output
  */
-import { closeSync, fstatSync, openSync, readFileSync, writeFileSync } from "node:fs";
+import { readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { LocalProcess } from "./local-process.ts";
 import { HOST } from "./ports.ts";
+import { happensWithin } from "./waiting.ts";
 
 export interface NodeProcessOptions {
   readonly directory: string;
@@ -24,71 +26,40 @@ const ROUTINE_LINE = /^\{"level":"(debug|info)"/;
 const COMPLAINTS_MAX = 20;
 const PROBE_MS_MAX = 5000;
 
-export class NodeProcess {
+export class NodeProcess extends LocalProcess {
   readonly directory: string;
-  readonly logFile: string;
   readonly port: number;
   readonly httpPort: number | undefined;
   readonly #options: NodeProcessOptions;
-  #child: Bun.Subprocess | undefined;
-  /** Settles after the latest process has ended and onExit was called. */
-  #ended: Promise<void> = Promise.resolve();
-  #isRunning = false;
   /** Where the output of the latest process begins in the log. */
   #logOffset = 0;
 
   constructor(options: NodeProcessOptions) {
+    super(`${options.directory}.log`);
     this.#options = options;
     this.directory = options.directory;
-    this.logFile = `${options.directory}.log`;
     this.port = options.port;
     this.httpPort = options.httpPort;
     writeFileSync(`${options.directory}.conf`, options.configuration);
   }
 
-  get pid(): number | undefined {
-    return this.#child?.pid;
-  }
-
-  get isRunning(): boolean {
-    return this.#isRunning;
-  }
-
   /** Resolves when the node listens for clients. Rejects with its own message if it ends before. */
   async start(waitMsMax: number): Promise<void> {
     const ready = Promise.withResolvers<void>();
-    const log = openSync(this.logFile, "a");
-    this.#logOffset = fstatSync(log).size;
-    this.#child = Bun.spawn(this.#commandLine(), {
-      stdio: ["ignore", log, log],
-      // The only message is that of reportReady() in src/base/process/background.ts.
-      ipc: () => ready.resolve(),
-    });
-    closeSync(log);
-    this.#isRunning = true;
-    this.#ended = this.#child.exited.then(() => {
-      this.#isRunning = false;
-      this.#options.onExit();
-    });
-    const late = Promise.withResolvers<"late">();
-    const timer = setTimeout(late.resolve, waitMsMax, "late");
-    const outcome = await Promise.race([ready.promise, this.#ended, late.promise]);
-    clearTimeout(timer);
-    if (outcome === "late") {
+    this.#logOffset = statSync(this.logFile, { throwIfNoEntry: false })?.size ?? 0;
+    // The only message is that of reportReady() in src/base/process/background.ts.
+    const { exited } = this.spawn(this.#commandLine(), { ipc: () => ready.resolve() });
+    const ended = exited.then(() => this.#options.onExit());
+    if (!(await happensWithin(waitMsMax, Promise.race([ready.promise, ended])))) {
       await this.kill();
       throw this.#errorOf(`the server was not ready after ${waitMsMax / 1000} s`);
     }
-    if (!this.#isRunning) throw this.#endError();
-  }
-
-  kill(): Promise<void> {
-    this.#child?.kill("SIGKILL");
-    return this.#ended;
+    if (!this.isRunning) throw this.#endError();
   }
 
   /** Asks /readyz. Rejects if the node has ended. REQUIRES: it has an HTTP port. */
   async isReady(): Promise<boolean> {
-    if (!this.#isRunning) throw this.#endError();
+    if (!this.isRunning) throw this.#endError();
     try {
       const signal = AbortSignal.timeout(PROBE_MS_MAX);
       const response = await fetch(`http://${HOST}:${this.httpPort}/readyz`, { signal });
@@ -110,8 +81,7 @@ export class NodeProcess {
   }
 
   #endError(): Error {
-    const { signalCode, exitCode } = this.#child!;
-    const how = signalCode ?? `exit status ${exitCode}`;
+    const how = this.howItEnded.replace("code", "status");
     return this.#errorOf(`the server has ended before it was ready (${how})`);
   }
 

@@ -49,3 +49,13 @@ export async function reservePort(fraction = Math.random()): Promise<number> {
   }
   throw new Error(`no port from ${start} to ${end - 1} is free: stop servers that are not needed`);
 }
+
+export async function isListening(port: number): Promise<boolean> {
+  try {
+    const socket = await Bun.connect({ hostname: HOST, port, socket: { data: () => {} } });
+    socket.end();
+    return true;
+  } catch {
+    return false;
+  }
+}

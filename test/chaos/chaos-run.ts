@@ -2,6 +2,8 @@
 import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { LocalProcess } from "../../scripts/start/local-process.ts";
+import { happensWithin } from "../../scripts/start/waiting.ts";
 import type { Report } from "./report.ts";
 
 const MAIN = join(import.meta.dirname, "main.ts");
@@ -17,23 +19,13 @@ export async function runChaos(args: readonly string[], msMax: number): Promise<
   const directory = mkdtempSync(join(tmpdir(), "dkv-chaos-test-"));
   const json = join(directory, "report.json");
   const own = ["--json", json, "--directory", join(directory, "nodes")];
-  const child = Bun.spawn([process.execPath, MAIN, ...args, ...own], {
-    stdin: "ignore",
-    stdout: "pipe",
-    stderr: "pipe",
-  });
-  let isLate = false;
-  const late = setTimeout(() => {
-    isLate = true;
-    child.kill("SIGTERM");
-  }, msMax);
-  const [stdout, stderr, code] = await Promise.all([
-    child.stdout.text(),
-    child.stderr.text(),
-    child.exited,
-  ]);
-  clearTimeout(late);
+  const campaign = new LocalProcess(join(directory, "output"));
+  campaign.spawn([process.execPath, MAIN, ...args, ...own]);
+  const isLate = !(await happensWithin(msMax, campaign.exited()));
+  if (isLate) campaign.signal("SIGTERM");
+  const code = await campaign.exited();
+  const { output } = campaign;
   const report = existsSync(json) ? (JSON.parse(readFileSync(json, "utf8")) as Report) : undefined;
   rmSync(directory, { recursive: true, force: true });
-  return { exitCode: isLate ? undefined : code, report, output: `${stdout}\n${stderr}` };
+  return { exitCode: isLate ? undefined : code, report, output };
 }

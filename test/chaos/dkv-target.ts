@@ -1,6 +1,7 @@
 /** dkv: replica sets of nodes with small segments and tables, so that minutes go through flushes, merges and catch-up by tables. */
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
+import { holdsWithin } from "../../scripts/start/waiting.ts";
 import { CLIENT_SLOT_COUNT } from "../../src/base/slots/client-slot.ts";
 import { SLOT_COUNT, type SlotHash, slotOf } from "../../src/base/slots/slot.ts";
 import type { ClusterMode } from "../../src/cluster/current-topology.ts";
@@ -53,11 +54,8 @@ export class DkvTarget implements Target {
   async start(): Promise<void> {
     await this.coordination.restart();
     for (const node of this.nodes) this.startNode(node);
-    const deadline = performance.now() + FORM_MS_MAX;
-    while (!(await this.#isFormed())) {
-      if (performance.now() > deadline) throw new Error("the cluster does not form in time");
-      await Bun.sleep(100);
-    }
+    if (!(await holdsWithin(FORM_MS_MAX, () => this.#isFormed(), 100)))
+      throw new Error("the cluster does not form in time");
   }
 
   startNode(node: LabNode, under: readonly string[] = []): void {

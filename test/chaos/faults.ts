@@ -5,6 +5,7 @@
  */
 
 import { DKV as PROGRAM } from "../support/dkv-program.ts";
+import { runProgram } from "../support/tool.ts";
 import { command } from "./cluster-view.ts";
 import { diskError } from "./disk-faults.ts";
 import type { Lab } from "./lab.ts";
@@ -126,19 +127,12 @@ export async function recoverCoordination(lab: Lab): Promise<void> {
   const words = ["cluster", "recover", "--yes", "--zookeeper", lab.target.coordination!.address];
   const deadline = performance.now() + RECOVERY_MS_MAX;
   for (;;) {
-    const tool = Bun.spawn([...PROGRAM, ...words, "--no-wait"], {
-      stdin: "ignore",
-      stderr: "pipe",
-      timeout: RECOVERY_MS_MAX,
-      killSignal: "SIGKILL",
+    const tool = await runProgram([...PROGRAM, ...words, "--no-wait"], {
+      timeoutMs: RECOVERY_MS_MAX,
     });
-    const [code, ...output] = await Promise.all([
-      tool.exited,
-      tool.stdout.text(),
-      tool.stderr.text(),
-    ]);
-    if (code === 0) return;
-    if (performance.now() > deadline) throw new Error(`not recovered:\n${output.join("")}`);
+    if (tool.status === 0) return;
+    if (performance.now() > deadline)
+      throw new Error(`not recovered:\n${tool.stdout}${tool.stderr}`);
     await lab.hold(500, 2000);
   }
 }

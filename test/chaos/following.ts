@@ -135,7 +135,7 @@ export class Following {
     await this.#catchUp("ended");
     if (this.#lab.target.mode === "plain")
       await untilReply("OK", this.#node, "REPLICAOF", "NO", "ONE");
-    else if (!(await this.#importer.terminate(WAIT_MS_MAX, "SIGINT")))
+    else if (!(await this.#importer.stop(WAIT_MS_MAX, "SIGINT")))
       throw new Error("the import does not end at Ctrl-C");
     const copies = /sync_full:(\d+)/.exec(`${await tell(SOURCE, "INFO", "stats")}`)?.[1];
     if (copies !== "1") throw new Error(`the source has sent ${copies} full copies`);

@@ -49,8 +49,4 @@ export class LabZookeeper implements Coordination {
     for (const server of this.#servers) if (!server.isRunning) server.launch();
     for (const server of this.#servers) await untilServing(server);
   }
-
-  get lastWords(): string {
-    return this.#servers.map(({ lastWords }) => lastWords).join("\n");
-  }
 }

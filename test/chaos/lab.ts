@@ -103,7 +103,7 @@ export class Lab {
   }
 
   async terminate(node: LabNode): Promise<boolean> {
-    return await node.process.terminate(EXIT_MS_MAX);
+    return await node.process.stop(EXIT_MS_MAX);
   }
 
   /** REQUIRES: it does not run. */

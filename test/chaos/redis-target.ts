@@ -5,6 +5,7 @@
  */
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
+import { holdsWithin } from "../../scripts/start/waiting.ts";
 import { CLIENT_SLOT_COUNT, clientSlotOf } from "../../src/base/slots/client-slot.ts";
 import { command, setsSeenBy } from "./cluster-view.ts";
 import { LabProcess } from "./lab-process.ts";
@@ -128,9 +129,6 @@ async function expectOk(node: LabNode, ...words: string[]): Promise<void> {
 }
 
 async function until(what: string, isSo: () => Promise<boolean>): Promise<void> {
-  const deadline = performance.now() + FORM_MS_MAX;
-  while (!(await isSo().catch(() => false))) {
-    if (performance.now() > deadline) throw new Error(`not in time: ${what}`);
-    await Bun.sleep(50);
-  }
+  if (!(await holdsWithin(FORM_MS_MAX, () => isSo().catch(() => false), 50)))
+    throw new Error(`not in time: ${what}`);
 }

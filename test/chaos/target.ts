@@ -35,8 +35,6 @@ export interface Coordination {
   pauseServer(at: number): void;
   /** Starts those that do not run, wakes those that are paused; resolves once they serve. */
   restart(): Promise<void>;
-  /** As its logs end. */
-  readonly lastWords: string;
 }
 
 export interface TargetOptions {

@@ -2,9 +2,11 @@
  * The engine that runs containers: the one that answers already, or, for root, a dockerd of its own with its files in one
  * directory, which stop() ends. Programs are run to their end, and what they print is shown only when they fail.
  */
-import { existsSync, mkdirSync, mkdtempSync, openSync, readFileSync, rmSync } from "node:fs";
+import { existsSync, mkdirSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { LocalProcess } from "../../scripts/start/local-process.ts";
+import { runProgram } from "../support/tool.ts";
 
 const START_MS_MAX = 60_000;
 const STOP_MS_MAX = 60_000;
@@ -21,17 +23,9 @@ export interface RunOptions {
 
 /** What it printed to stdout. */
 export async function run(command: readonly string[], options: RunOptions = {}): Promise<string> {
-  const child = Bun.spawn([...command], {
-    ...{ stdin: "ignore", stdout: "pipe", stderr: "pipe", killSignal: "SIGKILL" },
-    ...(options.cwd === undefined ? {} : { cwd: options.cwd }),
-    env: { ...process.env, ...options.environment },
-    timeout: options.timeoutMs ?? 600_000,
-  });
-  const [stdout, stderr, status] = await Promise.all([
-    child.stdout.text(),
-    child.stderr.text(),
-    child.exited,
-  ]);
+  const { cwd = process.cwd(), timeoutMs = 600_000 } = options;
+  const env = { ...process.env, ...options.environment };
+  const { status, stdout, stderr } = await runProgram(command, { cwd, env, timeoutMs });
   if (status === 0) return stdout;
   throw new Error(`${command.join(" ")}: ${(stdout + stderr).slice(-LAST_WORDS)}`);
 }
@@ -52,7 +46,7 @@ async function findCompose(): Promise<readonly string[] | undefined> {
 }
 
 interface OwnEngine {
-  readonly process: Bun.Subprocess;
+  readonly process: LocalProcess;
   readonly directory: string;
 }
 
@@ -85,27 +79,22 @@ export class Engine {
   static async #start(compose: readonly string[], dataDirectory: string): Promise<Engine> {
     mkdirSync(dataDirectory, { recursive: true });
     const directory = mkdtempSync(join(tmpdir(), "dkv-engine-"));
-    const log = join(directory, "log");
-    const output = openSync(log, "w");
-    const child = Bun.spawn(
+    const child = new LocalProcess(join(directory, "log"));
+    child.spawn(
       [
         ...["dockerd", "-H", `unix://${directory}/docker.sock`, "--data-root", dataDirectory],
         ...["--exec-root", join(directory, "exec"), "--pidfile", join(directory, "pid")],
         // The project has a network of its own.
         ...["--bridge", "none"],
       ],
-      { stdin: "ignore", stdout: output, stderr: output, detached: true },
+      { detached: true },
     );
     const engine = new Engine(compose, { process: child, directory });
-    const deadline = performance.now() + START_MS_MAX;
-    while (!(existsSync(join(directory, "docker.sock")) && (await engine.answers()))) {
-      if (child.exitCode !== null || performance.now() > deadline) {
-        const words = readFileSync(log, "utf8").slice(-LAST_WORDS);
-        await engine.stop();
-        throw new Error(`dockerd does not start:\n${words}`);
-      }
-      await Bun.sleep(POLL_MS);
-    }
+    const answers = () => existsSync(join(directory, "docker.sock")) && engine.answers();
+    await child.untilAnswering(START_MS_MAX, answers, POLL_MS).catch(async (error) => {
+      await engine.stop();
+      throw error;
+    });
     return engine;
   }
 
@@ -125,10 +114,7 @@ export class Engine {
   async stop(): Promise<void> {
     if (this.#own === undefined) return;
     const { process: child, directory } = this.#own;
-    child.kill("SIGTERM");
-    const timer = setTimeout(() => child.kill("SIGKILL"), STOP_MS_MAX);
-    await child.exited;
-    clearTimeout(timer);
+    await child.stop(STOP_MS_MAX);
     // What it does not take down itself.
     await succeeds(["umount", join(directory, "exec", "netns", "default")]);
     rmSync(directory, { recursive: true, force: true });

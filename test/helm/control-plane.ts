@@ -3,6 +3,7 @@ import { randomUUID } from "node:crypto";
 import * as fs from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { LocalProcess } from "../../scripts/start/local-process.ts";
 import { LOCAL_NAMES, TestAuthority } from "../support/certificates.ts";
 import { until } from "../support/dkv-cluster.ts";
 import { freePort } from "../support/ports.ts";
@@ -31,7 +32,7 @@ export class ControlPlane {
   readonly #kubeconfig = join(this.directory, "kubeconfig");
   readonly #authority = new TestAuthority("control plane");
   readonly #token = randomUUID();
-  readonly #children: Bun.Subprocess[] = [];
+  readonly #children: LocalProcess[] = [];
 
   constructor() {
     const cluster = {
@@ -74,15 +75,9 @@ export class ControlPlane {
       // On by default since 1.35.
       "--feature-gates=PodTopologyLabelsAdmission=true",
     ]);
-    const isUp = async () => {
-      await Bun.sleep(POLL_MS);
-      if (server.exitCode !== null) throw new Error(this.logOf("kube-apiserver"));
-      return this.#send("GET", "/readyz").then(
-        ({ ok }) => ok,
-        () => false,
-      );
-    };
-    await until("the API server answers", isUp, () => this.logOf("kube-apiserver"));
+    const isUp = async () =>
+      (await this.#send("GET", "/readyz").catch(() => undefined))?.ok === true;
+    await server.untilAnswering(PROGRAM_MS_MAX, isUp, POLL_MS);
     const shared = [`--kubeconfig=${this.#kubeconfig}`, "--leader-elect=false", "--secure-port=0"];
     this.launch("kube-scheduler", shared);
     this.launch("kube-controller-manager", [
@@ -94,15 +89,9 @@ export class ControlPlane {
   }
 
   /** Starts a server that ends with this one. */
-  launch(program: string, flags: readonly string[]): Bun.Subprocess {
-    const log = fs.openSync(join(this.directory, `${program}.log`), "w");
-    const child = Bun.spawn([program, ...flags], {
-      cwd: this.directory,
-      env: this.#environment,
-      stdout: log,
-      stderr: log,
-    });
-    fs.closeSync(log);
+  launch(program: string, flags: readonly string[]): LocalProcess {
+    const child = new LocalProcess(join(this.directory, `${program}.log`));
+    child.spawn([program, ...flags], { cwd: this.directory, env: this.#environment });
     this.#children.push(child);
     return child;
   }
@@ -190,8 +179,7 @@ export class ControlPlane {
   }
 
   async stop(): Promise<void> {
-    for (const child of this.#children) child.kill("SIGKILL");
-    await Promise.all(this.#children.map((child) => child.exited));
+    await Promise.all(this.#children.map((child) => child.kill()));
     fs.rmSync(this.directory, { recursive: true });
   }
 }

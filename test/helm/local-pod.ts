@@ -7,6 +7,7 @@
  */
 import * as fs from "node:fs";
 import { join } from "node:path";
+import { LocalProcess } from "../../scripts/start/local-process.ts";
 import { runProgram, type ToolResult } from "../support/tool.ts";
 import { type ControlPlane, PROGRAM_MS_MAX, ROOT } from "./control-plane.ts";
 import type { Container, FileSource, Pod, Texts, Volume } from "./objects.ts";
@@ -50,13 +51,14 @@ export class LocalPod {
   restarts = 0;
   readonly #plane: ControlPlane;
   readonly #directory: string;
-  #child: Bun.Subprocess | undefined = undefined;
+  readonly #child: LocalProcess;
 
   constructor(plane: ControlPlane, pod: Pod, address: string) {
     this.#plane = plane;
     this.pod = pod;
     this.address = address;
     this.#directory = join(plane.directory, pod.metadata.uid);
+    this.#child = new LocalProcess(join(this.#directory, "log"));
     fs.mkdirSync(this.#directory);
     for (const name of ["log", "hosts"]) fs.writeFileSync(join(this.#directory, name), "");
   }
@@ -66,7 +68,7 @@ export class LocalPod {
   }
 
   get log(): string {
-    return fs.readFileSync(join(this.#directory, "log"), "utf8");
+    return this.#child.output;
   }
 
   /** Overwrites the file in place, without a moment in which it is empty. */
@@ -102,12 +104,12 @@ export class LocalPod {
     this.isStopping = true;
     await Bun.sleep(1000 * (this.pod.spec.containers[0].lifecycle?.preStop.sleep.seconds ?? 0));
     this.signal("SIGTERM");
-    await this.#child?.exited;
+    await this.#child.exited();
   }
 
   /** Signals the container's process, which is bubblewrap's child. */
   signal(signal: NodeJS.Signals): void {
-    if (this.#child === undefined) return;
+    if (!this.#child.isRunning) return;
     const { pid } = this.#child;
     const child = Number(fs.readFileSync(`/proc/${pid}/task/${pid}/children`, "utf8"));
     process.kill(child || pid, signal);
@@ -115,8 +117,7 @@ export class LocalPod {
 
   async kill(): Promise<void> {
     this.isStopping = true;
-    this.#child?.kill("SIGKILL");
-    await this.#child?.exited;
+    await this.#child.kill();
   }
 
   /** As `kubectl exec`. */
@@ -146,12 +147,7 @@ export class LocalPod {
 
   async #runContainer(container: Container): Promise<number> {
     const words = [...(container.command ?? ENTRYPOINT), ...(container.args ?? [])];
-    const log = fs.openSync(join(this.#directory, "log"), "a");
-    this.#child = Bun.spawn(this.#commandOf(container, words), { stdout: log, stderr: log });
-    fs.closeSync(log);
-    const status = await this.#child.exited;
-    this.#child = undefined;
-    return status;
+    return await this.#child.spawn(this.#commandOf(container, words)).exited;
   }
 
   #commandOf(container: Container, words: readonly string[]): string[] {

@@ -1,6 +1,7 @@
 /** A real Prometheus that scrapes pods as a ServiceMonitor says, and evaluates a PrometheusRule. This file does the operator's part. */
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
+import type { LocalProcess } from "../../scripts/start/local-process.ts";
 import { freePort } from "../support/ports.ts";
 import type { ControlPlane } from "./control-plane.ts";
 import type { LocalPod } from "./local-pod.ts";
@@ -8,7 +9,7 @@ import type { KubernetesObject, MonitorEndpoint, SecretKey, Texts } from "./obje
 
 export class Prometheus {
   readonly #address = `127.0.0.1:${freePort()}`;
-  #child: Bun.Subprocess | undefined = undefined;
+  #child: LocalProcess | undefined = undefined;
 
   async start(plane: ControlPlane, pods: readonly LocalPod[]): Promise<void> {
     const { namespace } = pods[0]!.pod.metadata;
@@ -82,7 +83,6 @@ export class Prometheus {
   }
 
   async stop(): Promise<void> {
-    this.#child?.kill("SIGKILL");
-    await this.#child?.exited;
+    await this.#child?.kill();
   }
 }

@@ -25,13 +25,7 @@ export const PEERS: readonly Peer[] = (process.env["DKV_PEERS"] ?? "redis-server
   .map(peerAt);
 
 /** Starts a peer in an empty directory. It saves nothing unless `flags` say so. */
-export function startPeer(
-  peer: Peer,
-  flags: readonly string[] = [],
-): Promise<ServerProcess & { readonly directory: string }> {
-  let directory = "";
-  return startServer((port, made) => {
-    directory = made;
-    return [peer.path, "--port", `${port}`, "--dir", made, "--save", "", ...flags];
-  }).then((server) => ({ ...server, directory }));
+export function startPeer(peer: Peer, flags: readonly string[] = []): Promise<ServerProcess> {
+  const settings = ["--save", "", ...flags];
+  return startServer((port, dir) => [peer.path, "--port", `${port}`, "--dir", dir, ...settings]);
 }

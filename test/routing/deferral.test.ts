@@ -1,6 +1,7 @@
 /** Back-pressure for forwarded commands: the credit of reply bytes, and crowded links. */
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from "bun:test";
 import { connect, type Socket } from "node:net";
+import { makeUntil } from "../../scripts/start/waiting.ts";
 import type { Clock } from "../../src/base/clock.ts";
 import { Scheduler } from "../../src/base/scheduler.ts";
 import { ReplySplitter } from "../../src/resp/reply-splitter.ts";
@@ -24,13 +25,7 @@ const NAMING = "CLIENT SETINFO LIB-NAME tester";
 /** A client's number and the requests of one unit. */
 type ClientUnit = [number, ...string[]];
 
-async function until(what: string, isSo: () => boolean | Promise<boolean>): Promise<void> {
-  const deadline = performance.now() + 20_000;
-  while (!(await isSo())) {
-    if (performance.now() > deadline) throw new Error(`it never came: ${what}`);
-    await Bun.sleep(2);
-  }
-}
+const until = makeUntil(20_000, 2);
 
 const encode = (requests: readonly string[]) =>
   Buffer.concat(requests.map((each) => encodeRequest(each.split(" "))));

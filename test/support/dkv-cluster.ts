@@ -3,9 +3,11 @@
  * stop() ends all that was started, by process, and removes the directories.
  */
 
-import { closeSync, cpSync, mkdirSync, mkdtempSync, openSync, readFileSync, rmSync } from "node:fs";
+import { cpSync, mkdirSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { LocalProcess } from "../../scripts/start/local-process.ts";
+import { makeUntil } from "../../scripts/start/waiting.ts";
 import { type SlotHash, slotOf } from "../../src/base/slots/slot.ts";
 import type { TestCertificate } from "./certificates.ts";
 import { dkvWith } from "./dkv-program.ts";
@@ -14,10 +16,6 @@ import { decodeReply, encodeRequest, RawConnection, type ReplyValue } from "./ra
 import { Zookeeper } from "./zookeeper.ts";
 
 const WAIT_MS_MAX = 240_000;
-const POLL_MS_MIN = 20;
-const POLL_MS_MAX = 500;
-/** A poll may open connections or start a tool. So the pause after it grows with the wait, by this share. */
-const POLL_SHARE = 0.1;
 const DEFAULT_FLAGS = [
   ...["--maxmemory", "256mb", "--engine-segment-bytes", "4mb", "--bind", "127.0.0.1"],
   ...["--loglevel", "verbose", "--engine-warm-up-ms", "0"],
@@ -52,19 +50,7 @@ export interface DkvClusterOptions {
   readonly preload?: string;
 }
 
-/** Waits for `isDone`; throws with `what` and what `describe` says when it takes too long. */
-export async function until(
-  what: string,
-  isDone: () => Promise<boolean>,
-  describe: () => string = () => "",
-): Promise<void> {
-  const startMs = performance.now();
-  while (!(await isDone())) {
-    const waitedMs = performance.now() - startMs;
-    if (waitedMs > WAIT_MS_MAX) throw new Error(`not in time: ${what}\n${describe()}`);
-    await Bun.sleep(Math.min(POLL_MS_MAX, POLL_MS_MIN + waitedMs * POLL_SHARE));
-  }
-}
+export const until = makeUntil(WAIT_MS_MAX);
 
 /** Commands on one connection, sent together. Fewer replies than commands: nobody answers there. */
 export async function askAll(
@@ -90,7 +76,7 @@ export async function askAll(
   return replies;
 }
 
-export class ClusterProcess {
+export class ClusterProcess extends LocalProcess {
   readonly port = freePort();
   readonly peerPort = freePort();
   readonly httpPort = freePort();
@@ -98,13 +84,13 @@ export class ClusterProcess {
   readonly directory: string;
   readonly #flags: readonly string[];
   readonly #hasHttp: boolean;
-  #child: Bun.Subprocess | undefined = undefined;
   /** A script that the next process loads before dkv. */
   preload: string | undefined = undefined;
   /** Whether the next process opens `sentinelPort`. */
   hasSentinel = false;
 
   constructor(directory: string, flags: readonly string[], hasHttp = false) {
+    super(`${directory}.log`);
     this.directory = directory;
     this.#flags = flags;
     this.#hasHttp = hasHttp;
@@ -113,25 +99,11 @@ export class ClusterProcess {
 
   /** Does not wait until it answers. */
   launch(flags: readonly string[] = []): void {
-    const output = openSync(`${this.directory}.log`, "a");
     const words = [...dkvWith(this.preload), "--port", `${this.port}`, "--dir", this.directory];
     const http = this.#hasHttp ? ["--http-port", `${this.httpPort}`] : [];
     const sentinel = this.hasSentinel ? ["--sentinel-port", `${this.sentinelPort}`] : [];
     const own = ["--peer-port", `${this.peerPort}`, ...http, ...sentinel, ...this.#flags, ...flags];
-    this.#child = Bun.spawn([...words, ...own], { stdout: output, stderr: output });
-    closeSync(output);
-  }
-
-  get isRunning(): boolean {
-    return this.#child?.exitCode === null && this.#child.signalCode === null;
-  }
-
-  get pid(): number {
-    return this.#child!.pid;
-  }
-
-  get output(): string {
-    return readFileSync(`${this.directory}.log`, "utf8");
+    this.spawn([...words, ...own]);
   }
 
   /** Waits until its log has `text`. */
@@ -140,22 +112,8 @@ export class ClusterProcess {
     await until(
       `the log has ${text}`,
       async () => has(this.output),
-      () => this.output.slice(-1500),
+      () => this.lastWords,
     );
-  }
-
-  signal(signal: "SIGSTOP" | "SIGCONT" | "SIGTERM"): void {
-    this.#child?.kill(signal);
-  }
-
-  /** Resolves with the exit code once it has ended. */
-  async exited(): Promise<number> {
-    return (await this.#child?.exited) ?? 0;
-  }
-
-  async kill(): Promise<void> {
-    this.#child?.kill("SIGKILL");
-    await this.#child?.exited;
   }
 
   /** The text of /readyz; empty when the node does not answer. */
@@ -281,10 +239,7 @@ export class DkvCluster {
   }
 
   async stop(): Promise<void> {
-    for (const node of this.nodes) {
-      node.signal("SIGCONT");
-      await node.kill();
-    }
+    await Promise.all(this.nodes.map((node) => node.kill()));
     await this.zookeeper.stop();
     rmSync(this.#directory, { recursive: true, force: true });
   }

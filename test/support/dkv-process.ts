@@ -2,6 +2,7 @@
  * dkv as a process over a directory that outlives it: started, killed and started again; with little memory for
  * segments, so that a second of writes goes through flushes and merges.
  */
+import { writeFileSync } from "node:fs";
 import { dkvWith } from "./dkv-program.ts";
 import { freePort } from "./ports.ts";
 import { ServerChild } from "./server-child.ts";
@@ -26,13 +27,13 @@ export interface DkvOptions {
 export { freePort };
 
 export class DkvProcess extends ServerChild {
-  /** Does not wait until it answers: see ready(). Its output goes to a file beside the directory. */
+  /** Does not wait until it answers: see ready(). Its log starts empty. */
   constructor(options: DkvOptions) {
     const { directory, under = [] } = options;
-    const port = freePort();
-    const flags = ["--port", `${port}`, "--dir", directory, ...LOOPBACK, ...SMALL];
-    const words = [...under, ...dkvWith(options.preload), ...flags, ...options.arguments];
-    super(words, port, { file: `${directory}.log` });
+    super(directory);
+    writeFileSync(this.logFile, "");
+    const flags = ["--port", `${this.port}`, "--dir", directory, ...LOOPBACK, ...SMALL];
+    this.spawn([...under, ...dkvWith(options.preload), ...flags, ...options.arguments]);
   }
 
   static async start(options: DkvOptions): Promise<DkvProcess> {

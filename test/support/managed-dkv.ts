@@ -2,15 +2,16 @@
  * A dkv process under a test's control: started on a directory that outlives it, signalled, killed and started again on
  * the same port.
  */
-import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { existsSync, mkdtempSync, readFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { DKV } from "./dkv-program.ts";
-import { freePort } from "./ports.ts";
 import { EXIT_TIMEOUT_MS, ServerChild, within } from "./server-child.ts";
 import { LOOPBACK } from "./server-process.ts";
+import { runProgram } from "./tool.ts";
 
 const TCP_TABLE = "/proc/net/tcp";
+const KILL_DELAY_MS = 100;
 
 export interface RunResult {
   readonly exitCode: number;
@@ -18,26 +19,14 @@ export interface RunResult {
   readonly stderr: string;
 }
 
-/** Runs a command to its end. `input` goes to its standard input. */
+/** Like runProgram, but throws if the command takes longer than `msMax`. */
 export async function runCommand(
   words: readonly string[],
-  options: { readonly input?: Uint8Array; readonly msMax?: number } = {},
+  { input = "" as string | Uint8Array, msMax = EXIT_TIMEOUT_MS } = {},
 ): Promise<RunResult> {
-  const child = Bun.spawn([...words], {
-    stdin: options.input ?? "ignore",
-    stdout: "pipe",
-    stderr: "pipe",
-  });
-  try {
-    const [stdout, stderr, exitCode] = await within(
-      options.msMax ?? EXIT_TIMEOUT_MS,
-      words.join(" "),
-      Promise.all([child.stdout.text(), child.stderr.text(), child.exited]),
-    );
-    return { exitCode, stdout, stderr };
-  } finally {
-    child.kill("SIGKILL");
-  }
+  const running = runProgram(words, { input, timeoutMs: msMax + KILL_DELAY_MS });
+  const { status, stdout, stderr } = await within(msMax, words.join(" "), running);
+  return { exitCode: status, stdout, stderr };
 }
 
 /** Runs dkv with arguments that make it end by itself. */
@@ -45,15 +34,11 @@ export function runDkv(args: readonly string[]): Promise<RunResult> {
   return runCommand([...DKV, ...args]);
 }
 
-export class ManagedDkv {
-  readonly port: number;
-  readonly directory: string;
+export class ManagedDkv extends ServerChild {
   readonly #args: readonly string[];
-  #child: ServerChild | undefined;
 
   private constructor(args: readonly string[]) {
-    this.port = freePort();
-    this.directory = mkdtempSync(join(tmpdir(), "dkv-process-"));
+    super(mkdtempSync(join(tmpdir(), "dkv-process-")));
     this.#args = args;
   }
 
@@ -72,12 +57,8 @@ export class ManagedDkv {
   /** Starts it again. REQUIRES: it has ended. */
   async restart(): Promise<void> {
     const place = [...LOOPBACK, "--port", `${this.port}`, "--dir", this.directory];
-    this.#child = new ServerChild([...DKV, ...place, ...this.#args], this.port, "piped");
-    await this.#child.ready();
-  }
-
-  get pid(): number {
-    return this.#child!.pid;
+    this.spawn([...DKV, ...place, ...this.#args]);
+    await this.ready();
   }
 
   /** Bytes of memory that the process has resident. */
@@ -86,24 +67,12 @@ export class ManagedDkv {
     return Number(statm.split(" ")[1]) * 4096;
   }
 
-  /** Ends it with SIGTERM; its exit code. */
-  async terminate(): Promise<number> {
-    return await this.#child!.terminate();
-  }
-
-  /** kill -9. */
-  async kill(): Promise<void> {
-    await this.#child?.kill();
+  override async kill(): Promise<void> {
+    await super.kill();
     // The kernel closes the connections of an io_uring some milliseconds after its process has ended.
     const port = this.port.toString(16).padStart(4, "0");
     const established = new RegExp(`^ *\\d+: \\w+:${port} \\S+ 01 `, "im");
     while (existsSync(TCP_TABLE) && established.test(readFileSync(TCP_TABLE, "latin1")))
       await Bun.sleep(2);
-  }
-
-  /** Kills it and removes its directory. */
-  async dispose(): Promise<void> {
-    await this.#child?.kill();
-    rmSync(this.directory, { recursive: true, force: true });
   }
 }

@@ -5,6 +5,7 @@
 import * as fs from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { LocalProcess } from "../../scripts/start/local-process.ts";
 import type { S3ObjectsOptions } from "../../src/backup/objects/s3-bucket.ts";
 import { authorization, signatureTime } from "../../src/backup/objects/s3-signature.ts";
 import { freePorts } from "./ports.ts";
@@ -34,15 +35,15 @@ export class S3Server {
   /** Holds S3_KEYS. */
   readonly credentialsFile: string;
   readonly #directory: string;
-  readonly #child: Bun.Subprocess;
+  readonly #child: LocalProcess;
 
   private constructor(port: number, commandFor: (directory: string) => string[]) {
     this.endpoint = `http://127.0.0.1:${port}`;
     this.#directory = fs.mkdtempSync(join(tmpdir(), "dkv-s3-"));
     this.credentialsFile = join(this.#directory, "credentials");
     fs.writeFileSync(this.credentialsFile, `${S3_KEYS.accessKeyId}:${S3_KEYS.secretAccessKey}\n`);
-    const log = fs.openSync(join(this.#directory, "log"), "w");
-    this.#child = Bun.spawn(commandFor(this.#directory), {
+    this.#child = new LocalProcess(join(this.#directory, "log"));
+    this.#child.spawn(commandFor(this.#directory), {
       cwd: this.#directory,
       env: {
         HOME: this.#directory,
@@ -52,10 +53,7 @@ export class S3Server {
         AWS_SECRET_ACCESS_KEY: S3_KEYS.secretAccessKey,
         AWS_EC2_METADATA_DISABLED: "true",
       },
-      stdout: log,
-      stderr: log,
     });
-    fs.closeSync(log);
   }
 
   /** Resolves when the server has the empty bucket S3_BUCKET. */
@@ -87,20 +85,16 @@ export class S3Server {
   }
 
   async stop(): Promise<void> {
-    this.#child.kill("SIGKILL");
-    await this.#child.exited;
+    await this.#child.kill();
     fs.rmSync(this.#directory, { recursive: true });
   }
 
   async #ready(): Promise<S3Server> {
-    const endMs = performance.now() + START_MS_MAX;
-    while (!(await this.#createBucket())) {
-      if (this.#child.exitCode !== null || performance.now() > endMs) {
-        const log = fs.readFileSync(join(this.#directory, "log"), "utf8");
-        await this.stop();
-        throw new Error(`the S3 server does not start: ${log.slice(-2000)}`);
-      }
-      await Bun.sleep(100);
+    try {
+      await this.#child.untilAnswering(START_MS_MAX, () => this.#createBucket());
+    } catch (error) {
+      await this.stop();
+      throw error;
     }
     return this;
   }

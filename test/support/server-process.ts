@@ -1,5 +1,5 @@
 /** A server as a process of its own, for tests over a socket: dkv, or redis-server to learn what it answers. */
-import { mkdtempSync, rmSync } from "node:fs";
+import { mkdtempSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { freePort } from "./ports.ts";
@@ -12,14 +12,9 @@ export const LOOPBACK = ["--bind", "127.0.0.1"];
 
 export interface ServerProcess {
   readonly port: number;
+  readonly directory: string;
   /** Kills the process and removes its directory. */
   stop(): Promise<void>;
-}
-
-/** DKV_TEST_PORT, or a free port of this worker's range. */
-function choosePort(): number {
-  const fixed = process.env["DKV_TEST_PORT"];
-  return fixed === undefined ? freePort() : Number(fixed);
 }
 
 /** How to start redis-server without persistence, and so that DUMP answers as dkv does. */
@@ -36,19 +31,17 @@ export async function startServer(
   command: (port: number, directory: string) => string[],
 ): Promise<ServerProcess> {
   const directory = mkdtempSync(join(tmpdir(), "dkv-test-"));
-  const port = choosePort();
+  const port = Number(process.env["DKV_TEST_PORT"] ?? freePort());
   const given = command(port, directory);
   const words = given.includes("--bind") ? given : [...given, ...LOOPBACK];
-  const child = new ServerChild(words, port, "shown");
-  const stop = async (): Promise<void> => {
-    await child.kill();
-    rmSync(directory, { recursive: true, force: true });
-  };
+  const child = new ServerChild(directory, port);
+  child.spawn(words, { stderr: "inherit" });
+  const stop = () => child.dispose();
   try {
     await child.ready();
   } catch (error) {
     await stop();
     throw error;
   }
-  return { port, stop };
+  return { port, directory, stop };
 }

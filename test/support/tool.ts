@@ -12,7 +12,12 @@ export interface ToolResult {
 /** Runs a program to its end, with `input` on its standard input. Nothing is a terminal. */
 export async function runProgram(
   words: readonly string[],
-  { input = "" as string | Uint8Array, env = process.env, timeoutMs = TOOL_MS_MAX } = {},
+  {
+    input = "" as string | Uint8Array,
+    env = process.env,
+    cwd = process.cwd(),
+    timeoutMs = TOOL_MS_MAX,
+  } = {},
 ): Promise<ToolResult> {
   const child = Bun.spawn([...words], {
     stdin: Buffer.from(input),
@@ -21,6 +26,7 @@ export async function runProgram(
     timeout: timeoutMs,
     killSignal: "SIGKILL",
     env,
+    cwd,
   });
   const [stdout, stderr, status] = await Promise.all([
     child.stdout.text(),

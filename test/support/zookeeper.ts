@@ -4,11 +4,12 @@
  * the directory.
  */
 
-import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import * as net from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import * as tls from "node:tls";
+import { LocalProcess } from "../../scripts/start/local-process.ts";
 import { missingForZookeeper, zookeeperCommand } from "../../scripts/zookeeper-server.ts";
 import type { TestCertificate } from "./certificates.ts";
 import { freePort } from "./ports.ts";
@@ -30,7 +31,7 @@ export interface Place {
 
 const LOOPBACK: Place = { address: "127.0.0.1", under: [] };
 
-export class ZookeeperProcess {
+export class ZookeeperProcess extends LocalProcess {
   readonly place: Place;
   readonly clientPort = freePort();
   readonly peerPort = freePort();
@@ -38,9 +39,9 @@ export class ZookeeperProcess {
   /** With it, a server that runs alone has only TLS on its client port, and demands certificates of the same authority. */
   certificate: TestCertificate | undefined = undefined;
   readonly #directory: string;
-  #child: Bun.Subprocess | undefined;
 
   constructor(directory: string, place = LOOPBACK) {
+    super(join(directory, "log"));
     this.#directory = directory;
     this.place = place;
     mkdirSync(join(directory, "data"), { recursive: true });
@@ -86,35 +87,18 @@ export class ZookeeperProcess {
   launch(): void {
     const server = zookeeperCommand({
       configFile: join(this.#directory, "zoo.cfg"),
-      logFile: join(this.#directory, "log"),
+      logFile: "System.err",
       isDurable: false,
     });
-    const command = [...this.place.under, ...server];
-    this.#child = Bun.spawn(command, { stdout: "ignore", stderr: "ignore" });
-  }
-
-  /** As its log ends, for the message of a test that failed. */
-  get lastWords(): string {
-    const log = join(this.#directory, "log");
-    return existsSync(log) ? readFileSync(log, "utf8").slice(-2000) : "no log";
-  }
-
-  get isRunning(): boolean {
-    const child = this.#child;
-    return child !== undefined && child.exitCode === null && child.signalCode === null;
+    this.spawn([...this.place.under, ...server]);
   }
 
   pause(): void {
-    this.#child?.kill("SIGSTOP");
+    this.signal("SIGSTOP");
   }
 
   go(): void {
-    this.#child?.kill("SIGCONT");
-  }
-
-  async kill(): Promise<void> {
-    this.#child?.kill("SIGKILL");
-    await this.#child?.exited;
+    this.signal("SIGCONT");
   }
 
   /** Kills the server and deletes its snapshots and logs. */
@@ -211,12 +195,6 @@ export function askWord(server: ZookeeperProcess, word: string, waitMs = 1000): 
   });
 }
 
-export async function untilServing(server: ZookeeperProcess): Promise<void> {
-  const deadline = performance.now() + START_MS_MAX;
-  while ((await modeOf(server)) === undefined) {
-    if (performance.now() > deadline || !server.isRunning) {
-      throw new Error(`ZooKeeper does not start: ${server.lastWords}`);
-    }
-    await Bun.sleep(50);
-  }
+export function untilServing(server: ZookeeperProcess): Promise<void> {
+  return server.untilAnswering(START_MS_MAX, async () => (await modeOf(server)) !== undefined, 50);
 }

@@ -5,10 +5,11 @@
  *
  * The queues run at the same time, each in a database of its own. verdict.ts explains the jobs that did not run exactly once.
  */
-import { mkdtempSync, openSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { Command } from "commander";
+import { LocalProcess } from "../../scripts/start/local-process.ts";
 import { integerArgument } from "../../src/tools/client/connection-options.ts";
 import {
   askAll,
@@ -80,7 +81,7 @@ class Campaign {
   readonly #history: ListHistory;
   readonly #packages: Packages;
   readonly #directory: string;
-  #haproxy: Bun.Subprocess | undefined;
+  #haproxy: LocalProcess | undefined;
 
   constructor(cluster: DkvCluster, packages: Packages, directory: string) {
     this.#cluster = cluster;
@@ -111,7 +112,7 @@ class Campaign {
       await queue.kill();
       tap.close();
     }
-    this.#haproxy?.kill("SIGKILL");
+    await this.#haproxy?.kill();
     for (const { port, output } of this.#cluster.nodes)
       writeFileSync(join(this.#directory, `node-${port}.log`), output);
     await this.#cluster.stop();
@@ -119,17 +120,15 @@ class Campaign {
 
   async #startHaproxy(): Promise<void> {
     const nodes = this.#cluster.nodes.map(({ port }, at) => [`NODE_${at}`, `127.0.0.1:${port}`]);
-    const output = openSync(join(this.#directory, "haproxy.log"), "a");
     const config = join(ROOT, "docker", "haproxy.cfg");
-    this.#haproxy = Bun.spawn([this.#packages.haproxy, "-db", "-f", config], {
+    this.#haproxy = new LocalProcess(join(this.#directory, "haproxy.log"));
+    this.#haproxy.spawn([this.#packages.haproxy, "-db", "-f", config], {
       env: {
         ...this.#packages.environment(),
         ...Object.fromEntries(nodes),
         LISTEN: `127.0.0.1:${this.#port}`,
         PASSWORD: "",
       },
-      stdout: output,
-      stderr: output,
     });
     await this.#untilAddressLeadsTo(await this.#writer());
   }

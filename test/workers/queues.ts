@@ -8,12 +8,12 @@
  *
  * A job is its name, such as job-0000001, which is readable on the wire and in dkv's log.
  */
-import { appendFileSync, closeSync, openSync, readFileSync, writeFileSync } from "node:fs";
+import { appendFileSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { LocalProcess } from "../../scripts/start/local-process.ts";
 import type { Packages } from "./packages.ts";
 
 const PROGRAMS = join(import.meta.dirname, "programs");
-const LAST_WORDS = 600;
 
 export interface QueueKind {
   readonly name: string;
@@ -69,8 +69,8 @@ export class RunningQueue {
   readonly #ports: Ports;
   readonly #files: string;
   readonly #environment: Record<string, string | undefined>;
-  readonly #producer: Bun.Subprocess;
-  #worker: Bun.Subprocess;
+  readonly #producer: LocalProcess;
+  #worker: LocalProcess;
 
   constructor(
     kind: QueueKind,
@@ -93,7 +93,7 @@ export class RunningQueue {
   }
 
   get isProducing(): boolean {
-    return !hasEnded(this.#producer);
+    return this.#producer.isRunning;
   }
 
   notes(): Notes {
@@ -111,9 +111,8 @@ export class RunningQueue {
 
   /** Counts a worker that has exited and starts another one, as a supervisor would. */
   supervise(): void {
-    if (!hasEnded(this.#worker)) return;
-    const output = readFileSync(`${this.#files}.worker.log`, "utf8").slice(-LAST_WORDS);
-    this.exits.push(`status ${this.#worker.exitCode ?? this.#worker.signalCode}: ${output}`);
+    if (this.#worker.isRunning) return;
+    this.exits.push(`${this.#worker.howItEnded}: ${this.#worker.lastWords}`);
     this.#worker = this.#spawn("worker");
   }
 
@@ -124,28 +123,21 @@ export class RunningQueue {
   /** Kills the process groups, since Celery's worker has children. */
   async kill(): Promise<void> {
     for (const child of [this.#producer, this.#worker]) {
-      if (!hasEnded(child)) process.kill(-child.pid, "SIGKILL");
-      await child.exited;
+      if (child.isRunning) process.kill(-child.pid, "SIGKILL");
+      await child.exited();
     }
   }
 
-  #spawn(role: "producer" | "worker"): Bun.Subprocess {
-    const output = openSync(`${this.#files}.${role}.log`, "a");
-    const child = Bun.spawn([...this.kind[role]], {
+  #spawn(role: "producer" | "worker"): LocalProcess {
+    const child = new LocalProcess(`${this.#files}.${role}.log`);
+    child.spawn(this.kind[role], {
       cwd: PROGRAMS,
       env: {
         ...this.#environment,
         QUEUE_URL: `redis://127.0.0.1:${this.#ports[role]}/${this.kind.database}`,
       },
-      stdout: output,
-      stderr: output,
       detached: true,
     });
-    closeSync(output);
     return child;
   }
-}
-
-function hasEnded(child: Bun.Subprocess): boolean {
-  return child.exitCode !== null || child.signalCode !== null;
 }

@@ -1,4 +1,6 @@
 /** Connects ZookeeperCoordinators to a server through proxies that can fail, as the contract needs. */
+
+import { makeUntil } from "../../../scripts/start/waiting.ts";
 import { SystemClock } from "../../../src/base/clock.ts";
 import { createLogger } from "../../../src/base/logger.ts";
 import { parseZookeeperAddress } from "../../../src/cluster/coordination/zookeeper-address.ts";
@@ -27,16 +29,7 @@ export function connect(
   });
 }
 
-export async function until(
-  what: string,
-  condition: () => boolean | Promise<boolean>,
-): Promise<void> {
-  const deadline = performance.now() + WAIT_MS_MAX;
-  while (!(await condition())) {
-    if (performance.now() > deadline) throw new Error(`never: ${what}`);
-    await Bun.sleep(5);
-  }
-}
+export const until = makeUntil(WAIT_MS_MAX, 5);
 
 export async function connected(coordinator: ZookeeperCoordinator): Promise<ZookeeperCoordinator> {
   await until("connected", () => coordinator.session.state === "connected");

@@ -1,5 +1,6 @@
 /** What ZookeeperCoordinator makes of servers that misbehave: no Java needed, since the server is a fake. */
 import { afterEach, expect, setDefaultTimeout, test } from "bun:test";
+import { makeUntil } from "../../../scripts/start/waiting.ts";
 import { type Clock, SystemClock } from "../../../src/base/clock.ts";
 import { createLogger } from "../../../src/base/logger.ts";
 import { ZookeeperCoordinator } from "../../../src/cluster/coordination/zookeeper-coordinator.ts";
@@ -51,13 +52,7 @@ function connect(
   return coordinator;
 }
 
-async function until(what: string, condition: () => boolean): Promise<void> {
-  const deadline = performance.now() + WAIT_MS_MAX;
-  while (!condition()) {
-    if (performance.now() > deadline) throw new Error(`never: ${what}`);
-    await Bun.sleep(2);
-  }
-}
+const until = makeUntil(WAIT_MS_MAX, 2);
 
 const connected = (coordinator: ZookeeperCoordinator) =>
   until("connected", () => coordinator.session.state === "connected");

@@ -1,4 +1,6 @@
 /** Handlers that remember, socket transports on loopback, and waiting for what a turn of the event loop brings. */
+
+import { makeUntil } from "../../../scripts/start/waiting.ts";
 import { SystemClock } from "../../../src/base/clock.ts";
 import type { LogFields, Logger } from "../../../src/base/logger.ts";
 import {
@@ -123,11 +125,4 @@ export function startNode(
 
 const DEADLINE_MS = 20_000;
 
-/** Until `isSo`; how long that takes is not measured. */
-export async function until(what: string, isSo: () => boolean): Promise<void> {
-  const deadline = performance.now() + DEADLINE_MS;
-  while (!isSo()) {
-    if (performance.now() > deadline) throw new Error(`it never came: ${what}`);
-    await new Promise((resolve) => setTimeout(resolve, 1));
-  }
-}
+export const until = makeUntil(DEADLINE_MS, 1);
