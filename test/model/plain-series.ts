@@ -198,9 +198,11 @@ export class PlainSeries {
     return time;
   }
 
-  #passLate({ seen, isComplete }: PlainRule, point: Point): void {
+  #passLate(rule: PlainRule, point: Point): void {
+    const { seen, isComplete } = rule;
     const isNewest = point[0] === seen.at(-1)?.[0];
     if (isNewest) seen.splice(-1, 1, point);
+    else if (rule.name === "twa") rule.isComplete = false;
     if (!(isNewest && isComplete)) this.#lateTimes.push(point[0]);
   }
 
@@ -228,6 +230,7 @@ export class PlainSeries {
     const { length } = between(this.points, from, to);
     if (length === 0) return 0;
     this.#replace(from, to, []);
+    for (const rule of this.rules) if (rule.name === "twa") rule.isComplete = false;
     for (const rule of this.rules)
       if (to >= lastTime) this.#reopen(rule, from, lastTime);
       else {

@@ -7,7 +7,7 @@ const LABELS_MAX = 256;
 export const RULES_MAX = 64;
 const TEXT_BYTES_MAX = 24 * 1024;
 
-/** The numbers are stored, and are those of Redis's files. So are those of DuplicatePolicy. */
+/** The numbers are stored, also in Redis's files, as are those of DuplicatePolicy. 14 and 15 were not compared with Redis. */
 export const Aggregation = {
   min: 1,
   max: 2,
@@ -76,6 +76,8 @@ export interface SeriesRule extends Readonly<BucketState> {
   readonly destination: string;
   /** For `twa`: the newest sample that is not NaN. */
   readonly lineEnd?: { readonly time: number; readonly value: number };
+  /** For a new rule: its first bucket has taken no sample before this time, and has lost none that it has taken. */
+  readonly since?: number;
   /** Passes the rule's part of a root's appendix on to the next shape (store/types/series/series-root.ts). */
   readonly prior?: Float64Array;
 }

@@ -101,7 +101,7 @@ function createRule(context: CommandContext): void {
   };
   if (rule.destination === request.latin1(1))
     throw seriesError("the source key and destination key should be different");
-  existingSeries(context, 1);
+  const since = existingSeries(context, 1).root.lastTime + 1;
   const source = rulesAt(context, 1).linkedShape();
   if (source.source !== undefined) throw seriesError("the source key already has a source rule");
   existingSeries(context, 2);
@@ -110,7 +110,7 @@ function createRule(context: CommandContext): void {
   if (destination.source !== undefined)
     throw seriesError("the destination key already has a src rule");
   const linked = fitting({ ...destination, source: request.latin1(1) });
-  rulesAt(context, 1).change(fitting({ ...source, rules: [...source.rules, rule] }));
+  rulesAt(context, 1).change(fitting({ ...source, rules: [...source.rules, { ...rule, since }] }));
   rulesAt(context, 2).change(linked);
   reply.ok();
 }

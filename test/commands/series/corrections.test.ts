@@ -252,6 +252,53 @@ describe.each([
     await expectSame(NAMES, "TS.ADD s 10 -3", "TS.ADD s 20 -4");
   });
 
+  test.each([
+    [100, "one command", NAMES],
+    [5000, "one command", NAMES],
+    [100, "single commands", NAMES.filter((name) => name !== "twa")],
+  ])(
+    "buckets of %d ms take corrected values at a fixed interval from %s",
+    async (duration, how, names) => {
+      await create("s", 150, duration, names);
+      await create("all", 0, duration, names);
+      await toBoth(`TS.MADD ${times(40, (at) => `s ${3 + 10 * at} 500`).join(" ")} s 248 500`);
+      await ask(lengthen);
+      const corrected = times(40, (at) => `s ${3 + 10 * at} ${(at * at) % 17}`);
+      if (how === "one command") await toBoth(`TS.MADD ${corrected.join(" ")}`);
+      else await toBoth(...corrected.map((each) => `TS.ADD ${each}`));
+      await expectSame(names, "PING");
+    },
+  );
+
+  test.each([0, 4, 9])("a reload without sample %d of a bucket leaves its result", async (gap) => {
+    await lose(100, ["avg"]);
+    const before = await resultsOf("s", ["avg"]);
+    await ask(
+      `TS.MADD ${times(10, (at) => `s ${100 + 10 * at + Number(at === gap)} 7`).join(" ")}`,
+    );
+    expect(await resultsOf("s", ["avg"])).toEqual(before);
+  });
+
+  test.each([
+    ["an interval that is longer than the bucket", [1000, 1200, 1400, 1600], "LAST"],
+    ["no fixed interval", [1050, 1150, 1250, 1260, 1500, 1600], "LAST"],
+    ["two samples", [1450, 1550], "LAST"],
+    ["the policy SUM", [1350, 1450, 1550], "SUM"],
+  ])("one late sample is no reload in a series with %s", async (_, kept, policy) => {
+    await create("s", 700, 100, ["sum"]);
+    await ask(`TS.ALTER s DUPLICATE_POLICY ${policy}`);
+    await ask(...[110, 190, ...kept].map((time) => `TS.ADD s ${time} 100`), lengthen);
+    expect(await text("TS.ADD s 150 5; TS.RANGE s:sum 100 100")).toBe("100,200");
+  });
+
+  test.each([1000, 5000])("a sum of %d ms keeps its lost negative values", async (duration) => {
+    await create("s", 150, duration, ["sum"]);
+    await create("all", 0, duration, ["sum"]);
+    await toBoth("TS.MADD s 0 -20 s 10 1 s 900 9 s 910 9 s 950 9 s 1000 9");
+    await ask(lengthen);
+    await expectSame(["sum"], "TS.DEL s 910 910", "TS.ADD s 920 30", "TS.ADD s 10 1");
+  });
+
   test("a sample at a lost time leaves the results, unless it is a new extreme", async () => {
     await lose(100);
     const before = await resultsOf("s");
@@ -326,6 +373,55 @@ test("an open sum that is younger than its stored samples is computed from them"
   await ask("TS.CREATE s RETENTION 10", manySamples("s", 500), "TS.ALTER s RETENTION 0");
   await ask("TS.CREATE d; TS.CREATERULE s d AGGREGATION sum 1000; TS.ADD s 500 1");
   expect(await text("TS.DEL s 495 497; TS.GET d LATEST")).toBe("0,9");
+});
+
+describe("a rule that began within a bucket that has lost samples", () => {
+  const begin = () =>
+    ask(
+      "TS.CREATE s RETENTION 10 DUPLICATE_POLICY LAST; TS.CREATE d",
+      manySamples("s", 500),
+      "TS.CREATERULE s d AGGREGATION sum 1000; TS.ADD s 500 -1; TS.ALTER s RETENTION 0",
+    );
+  const loseOlder = "TS.ALTER s RETENTION 3; TS.ALTER s RETENTION 0";
+
+  test.each([
+    ["TS.DEL s 495 497", 6],
+    ["TS.ADD s 1000 1; TS.DEL s 495 497", 6],
+    ["TS.ADD s 495 0", 8],
+    ["TS.ALTER s LABELS a 1; TS.ADD s 495 0", 8],
+    ["TS.ADD s 1000 1; TS.ADD s 495 0", 8],
+    ["TS.ADD s 1000 1; TS.DEL s 499 +", 9],
+  ])("takes the stored samples after %s", async (lines, sum) => {
+    await begin();
+    expect(await text(lines, "TS.RANGE d 0 0 LATEST")).toBe(`0,${sum}`);
+  });
+
+  test.each([
+    ["TS.ADD s 600 1", "TS.ADD s 599 5", 5],
+    ["TS.ADD s 495 0", "TS.ADD s 499 5", 12],
+    ["TS.ALTER s RETENTION 999; TS.DEL s - +; TS.MADD s 1 7 s 100 1", "TS.ADD s 99 5", 13],
+  ])("keeps the samples that it loses after %s", async (lines, late, sum) => {
+    await begin();
+    expect(await text(lines, loseOlder, late, "TS.GET d LATEST")).toBe(`0,${sum}`);
+  });
+});
+
+test("an imported mean of equal values takes a late sample if its interval shows no loss", async () => {
+  await create("s", 190, 100, ["avg"]);
+  await ask(`TS.MADD ${times(15, (at) => `s ${15 + 20 * at} 1`).join(" ")}`, RESTORE);
+  expect(await text("TS.ADD s 150 7; TS.RANGE s:avg 100 100")).toBe("100,2");
+});
+
+test.each([
+  "TS.ADD s 90 50; TS.ADD s 150 4",
+  "TS.MADD s 90 50 s 150 4",
+  "TS.DEL s 60 60; TS.ADD s 150 4",
+])("the line of twa begins at the present sample before its bucket after %s", async (lines) => {
+  await create("s", 0, 100, ["twa"]);
+  await ask("TS.MADD s 10 1 s 60 9 s 120 2 s 150 1; TS.ADD s 150 3", lines, "TS.ADD s 200 1");
+  expect(await text("TS.GET s:twa")).toBe(
+    await text("TS.RANGE s 100 200 AGGREGATION twa 100 COUNT 1"),
+  );
 });
 
 test("only the first change of a newest sample reads a bucket", async () => {

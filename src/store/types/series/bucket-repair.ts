@@ -27,6 +27,8 @@ export interface RepairOrder {
 interface RulePass {
   readonly rule: number;
   readonly bucket: Bucket;
+  /** SeriesRule.since. */
+  readonly since: number;
   /** The index of a time in the bucket; the number of times after the last bucket. */
   at: number;
 }
@@ -49,6 +51,7 @@ export class BucketRepair {
     let passes = Array.from({ length: root.ruleCount }, (_, rule) => ({
       rule,
       bucket: root.readRule(rule, new Bucket()),
+      since: root.sinceOf(rule),
       at: 0,
     }));
     for (const pass of passes) this.#advance(pass, 0);
@@ -93,9 +96,14 @@ export class BucketRepair {
     }
   }
 
-  #finish({ rule, bucket }: RulePass): void {
+  #finish({ rule, bucket, since }: RulePass): void {
     const { open, write, times } = this.#order;
     const { time, value } = this.#newest;
+    if (since > bucket.time && since < bucket.end) {
+      const series = open();
+      series.retention.noteComputed(rule, bucket);
+      series.save();
+    }
     if (bucket.end > time) {
       const series = open();
       // A prior lengthens each later write, so only a series that changes its newest sample gets one.

@@ -4,6 +4,7 @@
  * A sample at a lost time may be new or loaded again, and nothing tells which. So a result stays, unless the stored samples
  *
  * - gave that result before the command: then the bucket has lost nothing, or has got it all back;
+ * - or have each lost time of a series with a fixed interval, whatever their values are;
  * - or exceed it, as a greater count or a new extreme does.
  *
  * Each rule reads its buckets by itself. No data changes between the steps, but another series may be open after each.
@@ -11,6 +12,7 @@
 import { Aggregation, SAMPLE_TIME_MAX } from "../../../base/record/series-shape.ts";
 import type { Steps } from "../../jobs/job.ts";
 import { Bucket } from "./bucket.ts";
+import { Cadence } from "./cadence.ts";
 import { RUN_SAMPLES_MAX, Samples } from "./runs.ts";
 import type { Sample, Series } from "./series.ts";
 
@@ -41,19 +43,17 @@ interface Survey {
   /** False if any part of the bucket might give that result, since the values are all equal. */
   readonly isTelling: boolean;
   readonly hasNegative: boolean;
-  /** True if a sample is as old as the lost ones. */
-  readonly hasReload: boolean;
+  /** The sum of the samples whose times are not among the lost ones. */
+  readonly keptSum: number;
+  /** True if each lost time of the cadence has a sample again. */
+  readonly isReloaded: boolean;
 }
 
-function exceeds(survey: Survey, result: number, state: Bucket | undefined): boolean {
-  const { now, hasNegative, hasReload } = survey;
+function exceeds({ now, hasNegative, keptSum }: Survey, result: number): boolean {
   const { aggregation, value } = now;
   if (aggregation === Aggregation.min) return value < result;
-  if (aggregation === Aggregation.sum) {
-    // Lost values may be negative, so a greater sum alone proves nothing.
-    const hasUntaken = hasReload || (state !== undefined && now.count > state.count);
-    if (!hasUntaken || hasNegative || result < 0) return false;
-  }
+  // With negative values, stored or lost, a part may be greater than the whole.
+  if (aggregation === Aggregation.sum && (hasNegative || result < keptSum)) return false;
   return (now.isTotal || now.hasExtremes) && value > result;
 }
 
@@ -71,7 +71,9 @@ export class PartialBuckets {
   /** REQUIRES: `series` is the source, and is open. */
   readonly canCompute = (series: Series, rule: number, bucket: Bucket): boolean => {
     const { start } = bucket;
-    return series.retention.isWhole(bucket, start) || this.#cleared[rule]?.has(start) === true;
+    return (
+      series.retention.isWhole(rule, bucket, start) || this.#cleared[rule]?.has(start) === true
+    );
   };
 
   /** Decides on the buckets of late samples that are stored. REQUIRES: the times ascend. */
@@ -110,7 +112,7 @@ export class PartialBuckets {
 
   *#tryClear(rule: number, grid: Bucket): Steps<boolean> {
     yield;
-    if (this.#results.open().retention.isWhole(grid, grid.start)) return true;
+    if (this.#results.open().retention.isWhole(rule, grid, grid.start)) return true;
     if (!(yield* this.#hasEnough(rule, grid))) return false;
     this.#cleared[rule] ??= new Set();
     this.#cleared[rule].add(grid.start);
@@ -122,11 +124,12 @@ export class PartialBuckets {
     const result = state?.value ?? this.#results.read(rule, grid.time);
     if (result === undefined || state?.count === 0) return true;
     const survey = yield* this.#survey(grid);
+    if (survey.isReloaded) return true;
     const agrees = (value: number) => value === result || Math.abs(value / result - 1) <= AGREEMENT;
     if (grid.aggregation === Aggregation.range && agrees(survey.widestRange)) return true;
     if (state?.isMean !== true) {
       const isTelling = survey.isTelling || survey.formerCount === state?.count;
-      return (isTelling && agrees(survey.former)) || exceeds(survey, result, state);
+      return (isTelling && agrees(survey.former)) || exceeds(survey, result);
     }
     // An open mean knows the number of its samples.
     if (survey.now.count !== state.count) return survey.now.count > state.count;
@@ -141,16 +144,25 @@ export class PartialBuckets {
     const hasLine = grid.isWeighted && (yield* this.#formerSample(grid.time, grid.end - 1, 1));
     const before = hasLine ? yield* this.#formerSample(0, grid.start - 1, -1) : undefined;
     const after = hasLine ? yield* this.#formerSample(grid.end, SAMPLE_TIME_MAX, 1) : undefined;
+    const series = this.#results.open();
+    const cadence = Cadence.afterLoss(series);
+    const { lostFrom, lostEnd } = series.root;
+    const lostCount = cadence?.countBetween(
+      Math.max(lostFrom, grid.start),
+      Math.min(lostEnd, grid.end),
+    );
+    let reloadedCount = 0;
     let hasLostTime = false;
     let hasNegative = false;
-    let hasReload = false;
+    let keptSum = 0;
     former.open(grid.start);
     if (before !== undefined && !Number.isNaN(before.value))
       former.follow(before.time, before.value);
     yield* this.#each(grid.time, grid.end - 1, (time, value, isLost) => {
       now.add(time, value);
       hasNegative ||= value < 0;
-      hasReload ||= isLost;
+      if (isLost && cadence?.includes(time)) reloadedCount++;
+      if (!(isLost || Number.isNaN(value))) keptSum += value;
       if (!isLost) widest.add(time, value);
       const old = grid.isTotal && !isLost ? value : this.#formerValue(time, value);
       if (old === undefined) return;
@@ -164,9 +176,11 @@ export class PartialBuckets {
       former: after === undefined ? former.value : former.close(grid.end, after.time, after.value),
       formerCount: former.count,
       widestRange: widest.value,
-      isTelling: grid.isTotal || grid.hasExtremes || hasLostTime || spread.value > 0,
+      isTelling:
+        grid.isTotal || grid.hasExtremes || hasLostTime || spread.value > 0 || lostCount === 0,
       hasNegative,
-      hasReload,
+      keptSum,
+      isReloaded: reloadedCount > 0 && reloadedCount === lostCount,
     };
   }
 

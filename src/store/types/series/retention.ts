@@ -54,6 +54,14 @@ export class SeriesRetention {
     const root = this.#root;
     root.lostFrom = root.lostEnd === 0 ? from : Math.min(root.lostFrom, from);
     root.lostEnd = Math.max(root.lostEnd, end);
+    for (let rule = 0; rule < root.ruleCount; rule++)
+      if (root.sinceOf(rule) < end) root.setSince(rule, 0);
+  }
+
+  /** Called after the first bucket of a rule has taken all its stored samples. */
+  noteComputed(rule: number, { start }: Bucket): void {
+    const root = this.#root;
+    root.setSince(rule, Math.min(root.sinceOf(rule), Math.max(start, this.#firstTime)));
   }
 
   /** Called after an import, which brings no hidden samples. */
@@ -102,10 +110,12 @@ export class SeriesRetention {
   }
 
   /** Returns true if the stored samples are enough to compute the bucket that begins at `start`. */
-  isWhole({ aggregation, duration }: Bucket, start: number): boolean {
+  isWhole(rule: number, { aggregation, duration }: Bucket, start: number): boolean {
     this.#settleLoss();
     const { lostFrom, lostEnd } = this.#root;
     const end = start + duration;
+    const since = this.#root.sinceOf(rule);
+    if (since > 0 && since >= start && since < end) return true;
     return (
       end <= lostFrom ||
       (aggregation === Aggregation.last ? end - 1 : Math.max(0, start)) >= lostEnd

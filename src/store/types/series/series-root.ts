@@ -26,7 +26,7 @@
  *        …     …  the tail: for each sample its time and its value, as doubles.
  *        …     …  the appendix, as doubles. Missing ones count as 0, and zeros may follow
  *                   lostEnd + 1, lostFrom
- *                   for each rule a Prior, and its open bucket as it was before the newest sample (Bucket.save)
+ *                   for each rule a Prior, its open bucket as it was before the newest sample (Bucket.save), and SeriesRule.since
  *
  * A series is valid without the appendix: dkv 0.9.0 drops it with any write, and a full root has no room for the priors.
  *
@@ -60,9 +60,10 @@ const SAMPLE_BYTES = 16;
 const TWO_32 = 0x1_0000_0000;
 const DOUBLE_BYTES = 8;
 const LOSS_BYTES = 2 * DOUBLE_BYTES;
-const PRIOR_NUMBERS = 1 + BUCKET_NUMBERS;
+const SINCE_INDEX = 1 + BUCKET_NUMBERS;
+const PRIOR_NUMBERS = SINCE_INDEX + 1;
 
-/** A bucket that is only KEPT may lack samples that are older than its rule. */
+/** A bucket that is only KEPT may lack samples that are older than its rule, or begin its line of `twa` at a sample that has changed. */
 export const Prior = { NONE: 0, KEPT: 1, COMPLETE: 2 } as const;
 export type Prior = (typeof Prior)[keyof typeof Prior];
 
@@ -173,8 +174,10 @@ export class SeriesRoot implements PagesRoot {
       this.ruleCount,
       Math.floor((CHUNK_BYTES - at) / (PRIOR_NUMBERS * DOUBLE_BYTES)),
     );
-    while (count > 0 && this.priorOf(count - 1) === Prior.NONE) count--;
-    if (count === 0 && this.retention === 0 && this.lostEnd <= 0) return length;
+    const canLose = this.retention > 0 || this.lostEnd > 0;
+    for (; count > 0; count--)
+      if (this.priorOf(count - 1) !== Prior.NONE || (canLose && this.sinceOf(count - 1) > 0)) break;
+    if (count === 0 && !canLose) return length;
     view.setFloat64(length, this.lostEnd + 1, true);
     view.setFloat64(length + DOUBLE_BYTES, this.lostFrom, true);
     for (let index = 0; index < count * PRIOR_NUMBERS; index++, at += DOUBLE_BYTES)
@@ -266,6 +269,20 @@ export class SeriesRoot implements PagesRoot {
 
   priorOf(index: number): Prior {
     return this.#priors[index * PRIOR_NUMBERS] as Prior;
+  }
+
+  /** Makes the next change of the newest sample read the open bucket of a rule. */
+  outdatePrior(index: number): void {
+    if (this.priorOf(index) === Prior.COMPLETE) this.#priors[index * PRIOR_NUMBERS] = Prior.KEPT;
+  }
+
+  /** Returns SeriesRule.since; 0 if it is not known. */
+  sinceOf(index: number): number {
+    return this.#priors[index * PRIOR_NUMBERS + SINCE_INDEX]!;
+  }
+
+  setSince(index: number, time: number): void {
+    this.#priors[index * PRIOR_NUMBERS + SINCE_INDEX] = time;
   }
 
   /** Makes `bucket` the open one of a rule, and returns it. */
@@ -391,6 +408,7 @@ export class SeriesRoot implements PagesRoot {
   #setRule(index: number, rule: SeriesRule): void {
     const { prior, lineEnd, count } = rule;
     this.writeRule(index, rule);
+    this.setSince(index, rule.since ?? 0);
     if (prior !== undefined) this.#priors.set(prior, index * PRIOR_NUMBERS);
     else if (lineEnd !== undefined && count > 0 && Number.isNaN(this.lastValue)) {
       const bucket = this.readRule(index, new Bucket());

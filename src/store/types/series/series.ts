@@ -205,12 +205,13 @@ export class Series {
   #tryUpdateRule(rule: number, time: number, old: number | undefined, value: number): boolean {
     const { root } = this;
     const start = root.readRule(rule, bucket).startOf(time);
-    const isWhole = this.retention.isWhole(bucket, start);
+    const isWhole = this.retention.isWhole(rule, bucket, start);
     const prior = root.priorOf(rule);
     if (time === root.lastTime && prior !== Prior.NONE) {
       root.advanceRule(rule, root.readPrior(rule, bucket), time, value, prior);
       return prior === Prior.COMPLETE || !isWhole;
     }
+    if (bucket.isWeighted) root.outdatePrior(rule);
     if (isWhole || this.retention.isLost(time)) return false;
     if (start < bucket.startOf(root.lastTime)) {
       this.outputs.push({
@@ -255,6 +256,12 @@ export class Series {
     if (count === 0) return 0;
     this.retention.noteDeletion(from, to);
     this.samples.remove(from, to);
+    const { root } = this;
+    for (let rule = 0; rule < root.ruleCount; rule++) {
+      if (root.readRule(rule, bucket).isWeighted) root.outdatePrior(rule);
+      // The next samples may be older than the rule.
+      if (root.lastTime < Math.max(0, bucket.startOf(root.sinceOf(rule)))) root.setSince(rule, 0);
+    }
     return count;
   }
 
