@@ -5,7 +5,7 @@
  * Keys come in families with one tag, such as `{3}H0`, and a command or transaction stays within one family.
  */
 import { SystemClock } from "../../src/base/clock.ts";
-import { itemsOf, RefusedCommand } from "../../src/tools/remote/byte-reply.ts";
+import { itemsOf } from "../../src/tools/client/reply-value.ts";
 import { RemoteKeyspace } from "../../src/tools/remote/remote-keyspace.ts";
 import { ToolError } from "../../src/tools/tool-error.ts";
 import { collectionCommands } from "../model/collections-commands.ts";
@@ -220,7 +220,7 @@ export class RandomWrites {
     this.#familyIds = ids;
     const commands = this.#commands(tag, database);
     const reply = (await this.#server.ask({ database, key: tag }, commands)).at(-1);
-    this.counts[reply instanceof RefusedCommand ? "refused" : "done"]++;
+    this.counts[reply instanceof Error ? "refused" : "done"]++;
     if (commands[0]![0] === "XADD" && typeof reply === "string" && ids.push(reply) > 12)
       ids.shift();
   }

@@ -3,9 +3,8 @@ declare module "redis-parser" {
   interface Options {
     readonly returnBuffers: boolean;
     returnReply(reply: Buffer[]): void;
+    /** Also called for bytes that are no reply. */
     returnError(error: Error): void;
-    /** Bytes that are no reply. */
-    returnFatalError?(error: Error): void;
   }
 
   // biome-ignore lint/style/noDefaultExport: the package's own form.

@@ -1,25 +1,39 @@
 /** Replies of RESP2 as values, decoded by redis-parser; for tools that read replies rather than show them. */
 
+import { isAscii } from "node:buffer";
 import RedisParser from "redis-parser";
 import { replyMapOf } from "../../base/text/reply-map.ts";
 import { CLUSTER_HINT, PASSWORD_HINT, ToolError } from "../tool-error.ts";
 
+/** An integer beyond 2^53 is rounded. */
 export type ReplyValue = string | number | null | Error | readonly ReplyValue[];
 
-/** REQUIRES: one whole reply. */
-export function decodeReply(reply: Buffer): ReplyValue {
-  let value: ReplyValue = null;
+function parse(reply: Buffer, returnBuffers: boolean): unknown {
+  let value: unknown = null;
   const keep = (decoded: unknown) => {
-    value = decoded as ReplyValue;
+    value = decoded;
   };
-  const parser = new RedisParser({
-    returnBuffers: false,
-    returnReply: keep,
-    returnError: keep,
-    returnFatalError: keep,
-  });
-  parser.execute(reply);
+  new RedisParser({ returnBuffers, returnReply: keep, returnError: keep }).execute(reply);
   return value;
+}
+
+/** Reads strings as UTF-8. REQUIRES: one whole reply. */
+export function decodeReply(reply: Buffer): ReplyValue {
+  return parse(reply, false) as ReplyValue;
+}
+
+/** Reads strings as latin1, one character for each byte, so binary data stays whole. REQUIRES: one whole reply. */
+export function decodeBytes(reply: Buffer): ReplyValue {
+  return isAscii(reply) ? decodeReply(reply) : withLatin1(parse(reply, true));
+}
+
+function withLatin1(value: unknown): ReplyValue {
+  if (Array.isArray(value)) return value.map(withLatin1);
+  return value instanceof Buffer ? value.toString("latin1") : (value as ReplyValue);
+}
+
+export function isUnknownCommand(reply: ReplyValue | undefined): boolean {
+  return reply instanceof Error && /^ERR unknown (sub)?command/i.test(reply.message);
 }
 
 function refusal({ message }: Error): ToolError {
@@ -39,10 +53,17 @@ export function textOf(reply: Buffer): string {
 export function listOf(reply: Buffer): readonly ReplyValue[] {
   const value = decodeReply(reply);
   if (value instanceof Error) throw refusal(value);
-  return Array.isArray(value) ? value : [];
+  return itemsOf(value);
 }
 
-export const mapOf = replyMapOf<ReplyValue>;
+/** Returns the elements of an array; none for any other reply. */
+export function itemsOf<T = ReplyValue>(reply: ReplyValue | undefined): readonly T[] {
+  return Array.isArray(reply) ? reply : [];
+}
+
+export function mapOf<T = ReplyValue>(reply: ReplyValue | undefined): ReadonlyMap<string, T> {
+  return replyMapOf(reply as T);
+}
 
 /** The fields of INFO and CLUSTER INFO. */
 export function infoFields(text: string): ReadonlyMap<string, string> {

@@ -9,6 +9,7 @@ import { DialedSocket, isSocketPath } from "../../base/net/dialed-socket.ts";
 import { ReplySplitter } from "../../resp/reply-splitter.ts";
 import { encodeCommand, type Words } from "../../resp/request-encoder.ts";
 import { EXIT_FAILED, EXIT_NOT_DONE, PASSWORD_HINT, ToolError } from "../tool-error.ts";
+import { decodeBytes, itemsOf } from "./reply-value.ts";
 import { handshakeHint } from "./tls-options.ts";
 
 export interface ServerAddress {
@@ -33,8 +34,8 @@ export interface ClientOptions {
   readonly connectMs?: number;
   /** Replaces the advice in errors, for a server that is not given by the usual options. */
   readonly hints?: ConnectionHints;
-  /** Gets the messages of CLIENT TRACKING, which are otherwise dropped. */
-  readonly onInvalidation?: (push: Buffer) => void;
+  /** Gets the keys that CLIENT TRACKING names, as latin1; undefined after a flush. */
+  readonly onInvalidation?: (keys: readonly string[] | undefined) => void;
 }
 
 export interface ConnectionHints {
@@ -55,12 +56,19 @@ const HINTS: ConnectionHints = {
 };
 const CONNECT_MS = 3000;
 const MINUS = 0x2d;
+const STAR = 0x2a;
 /** The errors with which a server closes a new connection. */
 const REFUSAL = /^(DENIED|ERR max number|TRYAGAIN this node cannot confirm)/;
 const INVALIDATION = Buffer.from(">2\r\n$10\r\ninvalidate\r\n");
 
 const isInvalidation = (reply: Buffer) =>
   reply[0] === INVALIDATION[0] && reply.subarray(0, INVALIDATION.length).equals(INVALIDATION);
+
+/** The decoder knows no RESP3, but the keys within the push are an array as in RESP2. */
+function invalidatedKeys(push: Buffer): readonly string[] | undefined {
+  const keys = push.subarray(INVALIDATION.length);
+  return keys[0] === STAR ? itemsOf<string>(decodeBytes(keys)) : undefined;
+}
 
 export function formatAddress({ host, port }: ServerAddress): string {
   if (isSocketPath(host)) return host;
@@ -257,7 +265,7 @@ export class RespClient {
     this.#firstError = this.#hasReplied ? "" : (errorOf(reply) ?? "");
     this.#hasReplied = true;
     if (this.#stream !== undefined) this.#stream(reply);
-    else if (isInvalidation(reply)) this.#options.onInvalidation?.(reply);
+    else if (isInvalidation(reply)) this.#options.onInvalidation?.(invalidatedKeys(reply));
     else if (this.#waiting.length === 0) this.#unasked.push(reply);
     else this.#waiting.shift()!.resolve(reply);
   }

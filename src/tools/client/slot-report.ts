@@ -2,7 +2,7 @@
 import { keySlotOf, SLOT_COUNT, slotOfKeySlot } from "../../base/slots/slot.ts";
 import { askMap, askSlotHash } from "./cluster-map.ts";
 import type { FollowingClient } from "./following-client.ts";
-import { decodeReply, type ReplyValue } from "./reply-value.ts";
+import { decodeReply, itemsOf, type ReplyValue } from "./reply-value.ts";
 import { formatAddress } from "./resp-client.ts";
 
 /** Stock clients are shown so many slots of their own for each of dkv's. */
@@ -14,13 +14,13 @@ interface OwnedBy {
 }
 
 function addressText(node: ReplyValue | undefined): string {
-  const [host, port] = Array.isArray(node) ? node : [];
+  const [host, port] = itemsOf(node);
   return formatAddress({ host: `${host}`, port: Number(port) });
 }
 
 function ownerOf(slot: number, slots: ReplyValue): OwnedBy | undefined {
   const at = slot * CLIENT_SLOTS_PER_SLOT;
-  for (const entry of Array.isArray(slots) ? (slots as ReplyValue[]) : []) {
+  for (const entry of itemsOf(slots)) {
     const [start, end, writer, ...replicas] = entry as readonly ReplyValue[];
     if (at < Number(start) || at > Number(end)) continue;
     return { writer: addressText(writer), replicas: replicas.map(addressText) };

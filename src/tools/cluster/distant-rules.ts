@@ -3,8 +3,8 @@ import { SERIES_TYPE } from "../../base/record/data-types.ts";
 import type { SlotHash } from "../../base/slots/slot.ts";
 import { whyNoLink } from "../../migration/psync/series-obstacles.ts";
 import { shownKey } from "../../rdb/obstacles.ts";
+import { decodeBytes, itemsOf, mapOf } from "../client/reply-value.ts";
 import { errorOf, type RespClient } from "../client/resp-client.ts";
-import { decodeBytes, itemsOf, pairsOf } from "../remote/byte-reply.ts";
 
 const ANSWER_MS = 60_000;
 const NAMED_MAX = 20;
@@ -30,7 +30,7 @@ export async function findDistantRules(writer: RespClient, hash: SlotHash): Prom
     return [];
   };
   const lookAt = async (key: string): Promise<void> => {
-    const rules = pairsOf(await ask("TS.INFO", key)).get("rules") ?? [];
+    const rules = mapOf(await ask("TS.INFO", key)).get("rules") ?? [];
     for (const [destination] of itemsOf<readonly [string]>(rules)) {
       const [from, to] = [bytesOf(key), bytesOf(destination)];
       if (whyNoLink(from, to, hash) !== undefined && ++found.count <= NAMED_MAX)

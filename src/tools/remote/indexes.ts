@@ -1,12 +1,6 @@
 /** The search indexes of a running server, as far as FT.INFO shows them. Any node of a cluster answers for all. */
 import type { RdbIndex } from "../../rdb/search-indexes.ts";
-import {
-  type ByteReply,
-  isUnknownCommand,
-  itemsOf,
-  pairsOf,
-  RefusedCommand,
-} from "./byte-reply.ts";
+import { isUnknownCommand, itemsOf, mapOf, type ReplyValue } from "../client/reply-value.ts";
 import { type NodeLink, PASSING } from "./node-link.ts";
 
 export interface RemoteField {
@@ -52,7 +46,7 @@ const NO_INDEX = /unknown index|no such index|index.* not found/i;
 
 const counted = (words: readonly string[]): string[] => [`${words.length}`, ...words];
 /** Redis keeps weights and scores with less precision than a double. */
-const numberText = (value: ByteReply | undefined): string =>
+const numberText = (value: ReplyValue | undefined): string =>
   `${Number(Number(value ?? 0).toPrecision(7))}`;
 
 function settingsOf(members: ReadonlyMap<string, string>): string[] {
@@ -66,7 +60,7 @@ function settingsOf(members: ReadonlyMap<string, string>): string[] {
   ];
 }
 
-function fieldOf(attribute: ByteReply): RemoteField {
+function fieldOf(attribute: ReplyValue): RemoteField {
   const items = itemsOf(attribute).map(String);
   const members = new Map<string, string>();
   const flags = new Set<string>();
@@ -92,9 +86,9 @@ function fieldOf(attribute: ByteReply): RemoteField {
   };
 }
 
-function ruleOf(info: ReadonlyMap<string, ByteReply>): string[] {
-  const definition = pairsOf(info.get("index_definition"));
-  const sorted = (list: ByteReply | undefined) => [...new Set(itemsOf(list).map(String))].sort();
+function ruleOf(info: ReadonlyMap<string, ReplyValue>): string[] {
+  const definition = mapOf(info.get("index_definition"));
+  const sorted = (list: ReplyValue | undefined) => [...new Set(itemsOf(list).map(String))].sort();
   const options = RULE_OPTIONS.flatMap(([member, option, usual]) => {
     const value = `${definition.get(member) ?? usual}`;
     return value === usual ? [] : [option, value];
@@ -112,31 +106,31 @@ function ruleOf(info: ReadonlyMap<string, ByteReply>): string[] {
 }
 
 /** Throws ServerAway if the node cannot answer now. */
-async function ask(node: NodeLink, ...words: string[]): Promise<ByteReply> {
+async function ask(node: NodeLink, ...words: string[]): Promise<ReplyValue> {
   const [reply] = await node.ask([words], 0);
-  if (reply instanceof RefusedCommand && PASSING.test(reply.text)) throw node.failure(words, reply);
+  if (reply instanceof Error && PASSING.test(reply.message)) throw node.failure(words, reply);
   return reply!;
 }
 
 /** Returns the name of the index that an alias stands for; undefined if there is none. */
 export async function indexOfAlias(node: NodeLink, alias: string): Promise<string | undefined> {
-  return pairsOf<string>(await ask(node, "FT.INFO", alias)).get("index_name");
+  return mapOf<string>(await ask(node, "FT.INFO", alias)).get("index_name");
 }
 
 /** Returns none for a server without search, and the error if the node does not show them. Throws ServerAway. */
-export async function indexesOf(node: NodeLink): Promise<RemoteIndex[] | RefusedCommand> {
+export async function indexesOf(node: NodeLink): Promise<RemoteIndex[] | Error> {
   const names = await ask(node, "FT._LIST");
-  if (names instanceof RefusedCommand && !isUnknownCommand(names)) return names;
+  if (names instanceof Error && !isUnknownCommand(names)) return names;
   const indexes: RemoteIndex[] = [];
   for (const name of itemsOf(names).map(String).sort()) {
     const [reply, aliases, synonyms] = await Promise.all(
       ["FT.INFO", "FT.ALIASLIST", "FT.SYNDUMP"].map((command) => ask(node, command, name)),
     );
-    if (reply instanceof RefusedCommand) {
-      if (NO_INDEX.test(reply.text)) continue;
+    if (reply instanceof Error) {
+      if (NO_INDEX.test(reply.message)) continue;
       return reply;
     }
-    const info = pairsOf(reply);
+    const info = mapOf(reply);
     const rule = ruleOf(info);
     const fields = itemsOf(info.get("attributes")).map(fieldOf);
     indexes.push({

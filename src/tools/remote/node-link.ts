@@ -1,9 +1,12 @@
 /** A connection that many tasks share: what they ask within one turn of the event loop is sent as one pipeline. */
 import type { Clock } from "../../base/clock.ts";
 import { encodeLatin1 } from "../../resp/request-encoder.ts";
+import { decodeBytes, type ReplyValue } from "../client/reply-value.ts";
 import { formatAddress, type RespClient } from "../client/resp-client.ts";
 import { ToolError } from "../tool-error.ts";
-import { type ByteReply, type ByteWords, decodeBytes, RefusedCommand } from "./byte-reply.ts";
+
+/** The words of a command, as latin1. */
+export type ByteWords = readonly string[];
 
 export const SILENCE_MS_MAX = 120_000;
 
@@ -17,7 +20,7 @@ interface Question {
   readonly count: number;
   /** Its replies begin with that of a SELECT. */
   readonly isSelecting: boolean;
-  resolve(replies: ByteReply[]): void;
+  resolve(replies: ReplyValue[]): void;
   reject(error: unknown): void;
 }
 
@@ -41,7 +44,7 @@ export class NodeLink {
    * Returns the replies of `commands`, which are sent without others between them. They run in `database`, which has to exist,
    * or in any if that is undefined. Throws ToolError if the connection is lost.
    */
-  ask(commands: readonly ByteWords[], database = this.#database): Promise<ByteReply[]> {
+  ask(commands: readonly ByteWords[], database = this.#database): Promise<ReplyValue[]> {
     const isSelecting = database !== this.#database;
     if (isSelecting) this.#requests += encodeLatin1(["SELECT", `${database}`]);
     this.#database = database;
@@ -53,17 +56,17 @@ export class NodeLink {
     });
   }
 
-  async askOne(...words: ByteWords): Promise<ByteReply> {
+  async askOne(...words: ByteWords): Promise<ReplyValue> {
     return (await this.ask([words]))[0]!;
   }
 
   /** Returns the error for a reply that the tool cannot work with. */
-  failure(words: ByteWords, { text }: RefusedCommand): ToolError {
-    const problem = `${this.name} answers ${words[0]} with: ${text}`;
-    if (PASSING.test(text)) return new ServerAway(problem);
-    if (text.startsWith("NOPERM"))
+  failure(words: ByteWords, { message }: Error): ToolError {
+    const problem = `${this.name} answers ${words[0]} with: ${message}`;
+    if (PASSING.test(message)) return new ServerAway(problem);
+    if (message.startsWith("NOPERM"))
       return new ToolError(problem, { hint: "Allow it to this user, or name another user." });
-    if (!text.startsWith("NOAUTH")) return new ToolError(problem);
+    if (!message.startsWith("NOAUTH")) return new ToolError(problem);
     return new ToolError(problem, { hint: "Give the password as --help describes." });
   }
 
@@ -82,10 +85,10 @@ export class NodeLink {
       const replies = await this.client.pipeline(requests, count);
       let at = 0;
       for (const question of questions) {
-        const own: ByteReply[] = [];
+        const own: ReplyValue[] = [];
         for (const end = at + question.count; at < end; at++) own.push(decodeBytes(replies[at]!));
         const selected = question.isSelecting ? own.shift() : undefined;
-        if (selected instanceof RefusedCommand) throw this.failure(["SELECT"], selected);
+        if (selected instanceof Error) throw this.failure(["SELECT"], selected);
         question.resolve(own);
       }
     } catch (cause) {

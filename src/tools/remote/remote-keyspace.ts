@@ -6,7 +6,7 @@
 import { sleep } from "../../base/clock.ts";
 import { CLIENT_SLOT_COUNT, clientSlotOf } from "../../base/slots/client-slot.ts";
 import { SLOT_COUNT, slotOfName } from "../../base/slots/slot.ts";
-import { infoFields } from "../client/reply-value.ts";
+import { infoFields, itemsOf, type ReplyValue } from "../client/reply-value.ts";
 import {
   type ClientOptions,
   formatAddress,
@@ -14,8 +14,7 @@ import {
   type ServerAddress,
 } from "../client/resp-client.ts";
 import { ToolError } from "../tool-error.ts";
-import { type ByteReply, type ByteWords, itemsOf, RefusedCommand } from "./byte-reply.ts";
-import { NodeLink, PASSING, ServerAway } from "./node-link.ts";
+import { type ByteWords, NodeLink, PASSING, ServerAway } from "./node-link.ts";
 
 const REDIRECT = /^(MOVED|ASK) \d+ \[?([^\]]*?)\]?:(\d+)$/;
 const ATTEMPTS_MAX = 300;
@@ -88,12 +87,12 @@ export class RemoteKeyspace {
   }
 
   /** Returns the replies of `commands`, which are about this key or about its node. */
-  async ask({ database, key }: KeyPlace, commands: readonly ByteWords[]): Promise<ByteReply[]> {
+  async ask({ database, key }: KeyPlace, commands: readonly ByteWords[]): Promise<ReplyValue[]> {
     let replies = await this.nodeOf(key).ask(commands, database);
     for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
       const refusal = replies.find(isForLater);
       if (refusal === undefined) break;
-      const redirect = REDIRECT.exec(refusal.text);
+      const redirect = REDIRECT.exec(refusal.message);
       if (redirect === null || attempt > 1) await sleep(this.options.clock, RETRY_MS);
       const host = redirect?.[2] || this.nodeOf(key).client.address.host;
       const node = redirect === null ? this.nodeOf(key) : await this.#link(host, +redirect[3]!);
@@ -106,11 +105,12 @@ export class RemoteKeyspace {
   }
 
   /** Returns the reply of a command without a key. Throws ToolError if it is an error. */
-  async askNode(node: NodeLink, words: ByteWords, database?: number): Promise<ByteReply> {
+  async askNode(node: NodeLink, words: ByteWords, database?: number): Promise<ReplyValue> {
     for (let attempt = 0; ; attempt++) {
       const [reply] = await node.ask([words], database);
-      if (!(reply instanceof RefusedCommand)) return reply!;
-      if (attempt === ATTEMPTS_MAX || !PASSING.test(reply.text)) throw node.failure(words, reply);
+      if (!(reply instanceof Error)) return reply!;
+      if (attempt === ATTEMPTS_MAX || !PASSING.test(reply.message))
+        throw node.failure(words, reply);
       await sleep(this.options.clock, RETRY_MS);
     }
   }
@@ -172,9 +172,9 @@ export class RemoteKeyspace {
   async #readMap(): Promise<void> {
     const first = this.#first;
     const map = await first.askOne("CLUSTER", "SLOTS");
-    if (map instanceof RefusedCommand) {
+    if (map instanceof Error) {
       const enabled = (await infoOf(first, "cluster")).get("cluster_enabled");
-      const isHidden = enabled === undefined && /^NO(AUTH|PERM)/.test(map.text);
+      const isHidden = enabled === undefined && /^NO(AUTH|PERM)/.test(map.message);
       if (enabled === "1" || isHidden) throw first.failure(["CLUSTER SLOTS"], map);
       return;
     }
@@ -192,7 +192,7 @@ export class RemoteKeyspace {
     this.#nodes = [...new Set(this.#owners)];
     this.#layout = layoutOf(map);
     const slot = await first.askOne("CLUSTER", "KEYSLOT", "a");
-    this.#isCrc16 = slot instanceof RefusedCommand || slot === clientSlotOf(Buffer.from("a"));
+    this.#isCrc16 = slot instanceof Error || slot === clientSlotOf(Buffer.from("a"));
     // A node of dkv shows the keys of all nodes to a connection that has not read the map.
     await Promise.all(this.#nodes.map((node) => node.askOne("CLUSTER", "SLOTS")));
   }
@@ -206,10 +206,10 @@ export class RemoteKeyspace {
     for (const database of numbers) {
       const select = ["SELECT", `${database}`];
       const [reply] = database === 0 ? [] : await node.ask([select, ["SELECT", "0"]], 0);
-      if (reply instanceof RefusedCommand) {
+      if (reply instanceof Error) {
         const hasKeys = shown.some((each) => each >= database);
-        const isHidden = info instanceof RefusedCommand && reply.text.startsWith("NOPERM");
-        if (isHidden || (hasKeys && !NO_SUCH_DATABASE.test(reply.text)))
+        const isHidden = info instanceof Error && reply.message.startsWith("NOPERM");
+        if (isHidden || (hasKeys && !NO_SUCH_DATABASE.test(reply.message)))
           throw node.failure(select, reply);
         break;
       }
@@ -248,8 +248,8 @@ async function openLink(address: ServerAddress, options: ClientOptions): Promise
   return link;
 }
 
-function isForLater(reply: ByteReply): reply is RefusedCommand {
-  return reply instanceof RefusedCommand && PASSING.test(reply.text);
+function isForLater(reply: ReplyValue): reply is Error {
+  return reply instanceof Error && PASSING.test(reply.message);
 }
 
 /** Asks the node that a slot is moving to. ASKING holds for one command, or for one transaction. */
@@ -260,7 +260,7 @@ async function askImporter(node: NodeLink, commands: readonly ByteWords[], datab
   return (await node.ask(asking, database)).filter((_, at) => at % 2 === 1);
 }
 
-function layoutOf(map: ByteReply): string {
+function layoutOf(map: ReplyValue): string {
   const rows = itemsOf<SlotRow>(map).map(
     ([start, end, [host, port]]) => `${start}-${end} ${host}:${port}`,
   );

@@ -11,7 +11,7 @@ import {
 import { checkShape } from "../../rdb/rdb-series.ts";
 import type { SampleList } from "../../rdb/series-chunks.ts";
 import { LATE_SAMPLE, NO_BUCKET, UNKNOWN_AGGREGATION } from "../../rdb/series-rules.ts";
-import { itemsOf, pairsOf } from "./byte-reply.ts";
+import { itemsOf, mapOf } from "../client/reply-value.ts";
 import { type RemoteValue, scoreOf } from "./remote-value.ts";
 
 const PAGE_SAMPLES = 2048;
@@ -30,7 +30,7 @@ function ruleOf([destination, length, name, alignment = 0]: RuleReply): SeriesRu
 export async function describeSeries(
   value: RemoteValue,
 ): Promise<{ readonly shape: SeriesShape; readonly lastTime: number }> {
-  const info = pairsOf(await value.read("TS.INFO"));
+  const info = mapOf(await value.read("TS.INFO"));
   const spanOf = (name: string) => Math.min(Number(info.get(name) ?? 0), SAMPLE_TIME_MAX);
   const lastTime = Number(info.get("lastTimestamp"));
   if (lastTime > SAMPLE_TIME_MAX) throw LATE_SAMPLE;

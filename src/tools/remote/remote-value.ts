@@ -8,14 +8,8 @@ import {
   SERIES_TYPE,
 } from "../../base/record/data-types.ts";
 import { EXPIRY_MAX } from "../../base/record/record.ts";
-import {
-  type ByteReply,
-  type ByteWords,
-  isUnknownCommand,
-  itemsOf,
-  pairsOf,
-  RefusedCommand,
-} from "./byte-reply.ts";
+import { isUnknownCommand, itemsOf, mapOf, type ReplyValue } from "../client/reply-value.ts";
+import type { ByteWords } from "./node-link.ts";
 import type { KeyPlace, RemoteKeyspace } from "./remote-keyspace.ts";
 
 export const PAGE_BYTES = 256 * 1024;
@@ -74,7 +68,7 @@ export function scoreOf(text: string | undefined): number {
 }
 
 /** Returns the reply of TIME as milliseconds. */
-export function timeMsOf(reply: ByteReply | undefined): number {
+export function timeMsOf(reply: ReplyValue | undefined): number {
   const [seconds, micros] = itemsOf(reply);
   return Number(seconds) * 1000 + Math.floor(Number(micros) / 1000);
 }
@@ -103,12 +97,12 @@ export class RemoteValue {
   }
 
   /** Throws ValueChanged, or ToolError for any other error reply. */
-  async ask(...commands: ByteWords[]): Promise<ByteReply[]> {
+  async ask(...commands: ByteWords[]): Promise<ReplyValue[]> {
     return this.#checked(commands, await this.#server.ask(this.#place, commands));
   }
 
   /** Returns the reply of `command` with the key and `words`. */
-  async read(command: string, ...words: string[]): Promise<ByteReply> {
+  async read(command: string, ...words: string[]): Promise<ReplyValue> {
     return (await this.ask([command, this.key, ...words]))[0]!;
   }
 
@@ -141,8 +135,8 @@ export class RemoteValue {
   }
 
   async #moduleBytes(type: ModuleType): Promise<number> {
-    if (type === BLOOM_TYPE) return Number(pairsOf(await this.read("BF.INFO")).get("Size"));
-    if (type === SERIES_TYPE) return Number(pairsOf(await this.read("TS.INFO")).get("memoryUsage"));
+    if (type === BLOOM_TYPE) return Number(mapOf(await this.read("BF.INFO")).get("Size"));
+    if (type === SERIES_TYPE) return Number(mapOf(await this.read("TS.INFO")).get("memoryUsage"));
     return Number((await this.ask(["JSON.DEBUG", "MEMORY", this.key]))[0]);
   }
 
@@ -150,7 +144,7 @@ export class RemoteValue {
   async document(): Promise<string | undefined> {
     const commands = [["JSON.GET", this.key]];
     const replies = await this.#server.ask(this.#place, commands);
-    if (replies[0] instanceof RefusedCommand && replies[0].text.startsWith("OOM")) return undefined;
+    if (replies[0] instanceof Error && replies[0].message.startsWith("OOM")) return undefined;
     const [text] = this.#checked(commands, replies);
     if (text === null) throw new ValueChanged();
     return text as string;
@@ -213,7 +207,7 @@ export class RemoteValue {
   }
 
   /** Returns 1 for each of `members` that the set has, and 0 for the others. */
-  async memberships(members: readonly string[]): Promise<readonly ByteReply[]> {
+  async memberships(members: readonly string[]): Promise<readonly ReplyValue[]> {
     const all = await this.#askIfKnown(["SMISMEMBER", this.key, ...members]);
     if (all !== undefined) return itemsOf(all[0]);
     return this.ask(...members.map((member) => ["SISMEMBER", this.key, member]));
@@ -256,12 +250,12 @@ export class RemoteValue {
     const commands = lacking.has("MEMORY") ? [words] : [words, ["MEMORY", "USAGE", this.key]];
     const [reply, usage] = await this.#server.ask(this.#place, commands);
     const checked = this.#checked(commands, [reply!])[0] as T;
-    if (usage instanceof RefusedCommand) lacking.add("MEMORY");
+    if (usage instanceof Error) lacking.add("MEMORY");
     return [checked, typeof usage === "number" ? usage : undefined];
   }
 
   /** Returns undefined if the server does not have the first command. */
-  async #askIfKnown(...commands: ByteWords[]): Promise<ByteReply[] | undefined> {
+  async #askIfKnown(...commands: ByteWords[]): Promise<ReplyValue[] | undefined> {
     const name = commands[0]![0]!;
     if (this.#server.lacking.has(name)) return undefined;
     const replies = await this.#server.ask(this.#place, commands);
@@ -270,11 +264,11 @@ export class RemoteValue {
     return undefined;
   }
 
-  #checked(commands: readonly ByteWords[], replies: ByteReply[]): ByteReply[] {
-    const at = replies.findIndex((reply) => reply instanceof RefusedCommand);
+  #checked(commands: readonly ByteWords[], replies: ReplyValue[]): ReplyValue[] {
+    const at = replies.findIndex((reply) => reply instanceof Error);
     if (at < 0) return replies;
-    const refusal = replies[at] as RefusedCommand;
-    if (CHANGED.test(refusal.text)) throw new ValueChanged(refusal.text);
+    const refusal = replies[at] as Error;
+    if (CHANGED.test(refusal.message)) throw new ValueChanged(refusal.message);
     throw this.#server.nodeOf(this.key).failure(commands[at]!, refusal);
   }
 }

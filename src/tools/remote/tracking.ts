@@ -2,24 +2,19 @@
 import type { Words } from "../../resp/request-encoder.ts";
 import { errorOf, RespClient } from "../client/resp-client.ts";
 import { ToolError } from "../tool-error.ts";
-import { decodeBytes, itemsOf } from "./byte-reply.ts";
 import { NodeLink } from "./node-link.ts";
 import type { RemoteKeyspace } from "./remote-keyspace.ts";
 
 /**
- * Returns a new connection to `node` with tracking on, or undefined if the node refuses that. `onChange` gets keys without
- * their database, or undefined after FLUSHALL and FLUSHDB.
+ * Returns a new connection to `node` with tracking on, or undefined if the node refuses that. `onInvalidation` gets keys without
+ * their database, or undefined after FLUSHALL and FLUSHDB. The link speaks RESP3, and decodes only replies that RESP2 has too.
  */
 export async function openTracking(
   { options }: RemoteKeyspace,
   node: NodeLink,
   mode: Words,
-  onChange: (keys: readonly string[] | undefined) => void,
+  onInvalidation: (keys: readonly string[] | undefined) => void,
 ): Promise<NodeLink | undefined> {
-  const onInvalidation = (push: Buffer): void => {
-    const keys = itemsOf(decodeBytes(push))[1];
-    onChange(keys === null ? undefined : itemsOf<string>(keys));
-  };
   const client = await RespClient.open(node.client.address, { ...options, onInvalidation });
   try {
     const isOn = async (words: Words) => errorOf(await client.request(words, 30_000)) === undefined;

@@ -1,7 +1,7 @@
 /** Waits until a target that follows the source has applied all that the source has done so far. */
 import { type Clock, sleep } from "../../base/clock.ts";
 import { isReplicationId, parseMark } from "../../migration/psync/mark.ts";
-import { pairsOf } from "../remote/byte-reply.ts";
+import { mapOf } from "../client/reply-value.ts";
 import type { NodeLink } from "../remote/node-link.ts";
 import { infoOf, type RemoteKeyspace } from "../remote/remote-keyspace.ts";
 
@@ -63,7 +63,7 @@ async function followedBy(node: NodeLink) {
     node.askOne("FEED", "LIST"),
     infoOf(node, "replication"),
   ]);
-  const marks = [...pairsOf<string>(feeds).values()].map(parseMark);
+  const marks = [...mapOf<string>(feeds).values()].map(parseMark);
   const id = info.get("master_replid");
   const offset = info.get("slave_repl_offset");
   const positions: { readonly id: string; readonly offset: number }[] = marks.flatMap(

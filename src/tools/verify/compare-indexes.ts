@@ -1,6 +1,5 @@
 /** Compares the search indexes of both sides: definitions, numbers of documents, and aliases. */
 import { sleep } from "../../base/clock.ts";
-import { RefusedCommand } from "../remote/byte-reply.ts";
 import { indexesOf, indexOfAlias, type RemoteField, type RemoteIndex } from "../remote/indexes.ts";
 import type { RemoteKeyspace } from "../remote/remote-keyspace.ts";
 import { type Difference, differs, NOTHING, shown } from "./difference.ts";
@@ -70,10 +69,10 @@ export async function indexDifferences(
   const lists = await Promise.all(sides.map((side) => filledIndexes(side, deadlineMs)));
   const [ours = [], theirs = []] = lists.filter((list) => Array.isArray(list));
   for (const [at, list] of lists.entries()) {
-    if (!(list instanceof RefusedCommand)) continue;
+    if (!(list instanceof Error)) continue;
     // Users without search need no right to its commands.
     const texts = ours.length > 0 ? findings.gaps : findings.remarks;
-    texts.push(`indexes: ${sides[at]!.name} answers FT._LIST or FT.INFO with: ${list.text}`);
+    texts.push(`indexes: ${sides[at]!.name} answers FT._LIST or FT.INFO with: ${list.message}`);
     return [];
   }
   findings.indexes = ours.length;

@@ -1,5 +1,6 @@
 /** Compares two streams: counters, groups, entries, consumers and pending entries. */
-import { type ByteReply, itemsOf, pairsOf } from "../remote/byte-reply.ts";
+
+import { itemsOf, mapOf, type ReplyValue } from "../client/reply-value.ts";
 import type { PendingReply, RemoteValue, StreamEntryReply } from "../remote/remote-value.ts";
 import {
   type Difference,
@@ -17,7 +18,7 @@ const PENDING_PAGE = 500;
 /** A delivery's time is computed from an idle time, which the server may take from a cached clock. */
 const DELIVERY_SLACK_MS = 1000;
 
-type Fields = ReadonlyMap<string, ByteReply>;
+type Fields = ReadonlyMap<string, ReplyValue>;
 type Sides = readonly [source: RemoteValue, target: RemoteValue];
 
 /** Returns the first difference that is not tolerable, or else the first one that is. */
@@ -39,7 +40,7 @@ async function* differencesOf(sides: Sides, pageLength: number): AsyncGenerator<
       ["XINFO", "STREAM", side.key],
       ["XINFO", "GROUPS", side.key],
     );
-    return { counters: pairsOf(info), groups: byName(groups) };
+    return { counters: mapOf(info), groups: byName(groups) };
   });
   for (const name of COUNTERS) {
     const [ours, theirs] = [a.counters.get(name), b.counters.get(name)];
@@ -120,8 +121,8 @@ async function* zipped<T>(
   }
 }
 
-function byName(reply: ByteReply | undefined): ReadonlyMap<string, Fields> {
-  const rows = itemsOf(reply).map((row) => pairsOf(row));
+function byName(reply: ReplyValue | undefined): ReadonlyMap<string, Fields> {
+  const rows = itemsOf(reply).map((row) => mapOf(row));
   return new Map(rows.map((row) => [row.get("name") as string, row]));
 }
 

@@ -13,7 +13,7 @@ import {
   SERIES_TYPE,
 } from "../../base/record/data-types.ts";
 import { UnheldValue } from "../../rdb/obstacles.ts";
-import { itemsOf } from "../remote/byte-reply.ts";
+import { itemsOf } from "../client/reply-value.ts";
 import {
   type RemoteValue,
   scoreOf,

@@ -2,7 +2,6 @@
 
 import { ByteBudget } from "../../base/memory/byte-budget.ts";
 import { countText } from "../../base/text/figures.ts";
-import { RefusedCommand } from "../remote/byte-reply.ts";
 import { librariesOf } from "../remote/libraries.ts";
 import type { Pace } from "../remote/pace.ts";
 import type { KeyPlace, KeyShare, RemoteKeyspace } from "../remote/remote-keyspace.ts";
@@ -143,7 +142,7 @@ export class Verification {
         const commands = Array(Math.min(count, quota - seen.size)).fill(["RANDOMKEY"]);
         draws += commands.length;
         const drawn = await share.node.ask(commands, share.database);
-        if (drawn[0] instanceof RefusedCommand) throw share.node.failure(commands[0], drawn[0]);
+        if (drawn[0] instanceof Error) throw share.node.failure(commands[0], drawn[0]);
         const isNew = (key: string) => seen.size < seen.add(Bun.hash(key)).size;
         const keys = drawn.filter((key) => typeof key === "string").filter(isNew);
         yield { keys, passed: keys.length };
@@ -236,7 +235,7 @@ export class Verification {
     const lists: Map<string, string>[] = [];
     for (const node of nodes) {
       const list = await librariesOf(node);
-      if (list instanceof RefusedCommand) {
+      if (list instanceof Error) {
         this.#findings.gaps.push(`libraries: ${node.failure(["FUNCTION LIST"], list).message}`);
         return [];
       }

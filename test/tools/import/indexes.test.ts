@@ -2,10 +2,10 @@
 import { afterAll, beforeAll, beforeEach, expect, setDefaultTimeout, test } from "bun:test";
 import { toolEnvironment } from "../../../src/app/tool-environment.ts";
 import { Obstacles } from "../../../src/rdb/obstacles.ts";
+import type { ReplyValue } from "../../../src/tools/client/reply-value.ts";
 import { ImportCounts, type ImportRequest } from "../../../src/tools/import/import-request.ts";
 import type { CommandSink } from "../../../src/tools/import/rdb-copy.ts";
 import { IndexCopier } from "../../../src/tools/import/scan/index-copier.ts";
-import { type ByteReply, RefusedCommand } from "../../../src/tools/remote/byte-reply.ts";
 import type { RemoteKeyspace } from "../../../src/tools/remote/remote-keyspace.ts";
 import { askAll } from "../../support/dkv-cluster.ts";
 import { RunningImport } from "../../support/running-import.ts";
@@ -94,7 +94,7 @@ test.each([
 });
 
 /** Returns the commands and notes for a Redis with one index of one field, or the obstacle. */
-async function copyOf(field: string, others: Record<string, ByteReply> = {}): Promise<string> {
+async function copyOf(field: string, others: Record<string, ReplyValue> = {}): Promise<string> {
   const definition = [
     "key_type",
     "HASH",
@@ -106,7 +106,7 @@ async function copyOf(field: string, others: Record<string, ByteReply> = {}): Pr
     "__payload",
   ];
   const attributes = [`identifier f attribute f type ${field}`.split(" ")];
-  const replies: Record<string, ByteReply> = {
+  const replies: Record<string, ReplyValue> = {
     "FT._LIST": ["i"],
     "FT.INFO": [
       "index_options",
@@ -119,9 +119,7 @@ async function copyOf(field: string, others: Record<string, ByteReply> = {}): Pr
     ...others,
   };
   const node = {
-    ask: async ([words]: string[][]) => [
-      replies[words![0]!] ?? new RefusedCommand("ERR unknown command"),
-    ],
+    ask: async ([words]: string[][]) => [replies[words![0]!] ?? new Error("ERR unknown command")],
   };
   const lines: string[] = [];
   const request: Partial<ImportRequest> = {
@@ -143,7 +141,5 @@ test("an index of Redis is copied with a warning about aliases, or is an obstacl
   expect(await copyOf("TAG later 1")).toMatch(/^ObstacleError.*its field "f"/);
   expect(await copyOf("GEOSHAPE coord_system FLAT")).toMatch(/^ObstacleError.*GEOSHAPE/);
   expect(await copyOf("TAG", { "FT.SYNDUMP": ["a", ["1"]] })).toMatch(/^ObstacleError.*synonyms/);
-  expect(await copyOf("TAG", { "FT._LIST": new RefusedCommand("NOPERM") })).toMatch(
-    /^warning.*not copied/,
-  );
+  expect(await copyOf("TAG", { "FT._LIST": new Error("NOPERM") })).toMatch(/^warning.*not copied/);
 });

@@ -1,5 +1,6 @@
 /** Pairs of keys that differ in one way each, and pairs that look different but are equal. */
-import { type ByteWords, RefusedCommand } from "../../../src/tools/remote/byte-reply.ts";
+
+import type { ByteWords } from "../../../src/tools/remote/node-link.ts";
 import type { RemoteKeyspace } from "../../../src/tools/remote/remote-keyspace.ts";
 
 export interface Planted {
@@ -108,8 +109,8 @@ export async function plant(
       .map((command) => command.trim().split(" "))
       .map((words) => words.flatMap((word) => filled[word] ?? word));
     const replies = await server.ask({ database, key: row.key }, commands);
-    const refusal = replies.find((reply) => reply instanceof RefusedCommand);
-    if (refusal !== undefined) throw new Error(`${row.key}: ${refusal.text}`);
+    const refusal = replies.find((reply) => reply instanceof Error);
+    if (refusal !== undefined) throw new Error(`${row.key}: ${refusal.message}`);
   }
 }
 

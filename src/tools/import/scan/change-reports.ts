@@ -11,8 +11,8 @@
  */
 
 import { encodeCommand } from "../../../resp/request-encoder.ts";
+import { decodeBytes, itemsOf } from "../../client/reply-value.ts";
 import { errorOf, RespClient } from "../../client/resp-client.ts";
-import { decodeBytes, itemsOf, RefusedCommand } from "../../remote/byte-reply.ts";
 import { type NodeLink, ServerAway, SILENCE_MS_MAX } from "../../remote/node-link.ts";
 import { infoOf, type RemoteKeyspace } from "../../remote/remote-keyspace.ts";
 import { openTracking } from "../../remote/tracking.ts";
@@ -120,7 +120,7 @@ export class ChangeReports {
   async #channelKind(node: NodeLink): Promise<string | undefined> {
     const reply = await node.askOne("CONFIG", "GET", "notify-keyspace-events");
     const letters = itemsOf<string>(reply)[1];
-    if (reply instanceof RefusedCommand || letters === undefined) return undefined;
+    if (reply instanceof Error || letters === undefined) return undefined;
     const hasAll = letters.includes("A") || EVENT_CLASSES.every((each) => letters.includes(each));
     const kind = [..."EK"].find((each) => letters.includes(each));
     if (hasAll && kind !== undefined) return kind;

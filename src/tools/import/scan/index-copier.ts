@@ -1,7 +1,6 @@
 /** Creates the source's search indexes and aliases at the target, and repeats the changes that it sees at the source afterwards. */
 import { type Obstacle, shownKey } from "../../../rdb/obstacles.ts";
 import { indexObstacle } from "../../../rdb/search-indexes.ts";
-import { RefusedCommand } from "../../remote/byte-reply.ts";
 import { indexesOf, type RemoteIndex } from "../../remote/indexes.ts";
 import type { RemoteKeyspace } from "../../remote/remote-keyspace.ts";
 import type { ImportRequest } from "../import-request.ts";
@@ -31,9 +30,9 @@ export class IndexCopier {
   async check(source: RemoteKeyspace): Promise<RemoteIndex[] | undefined> {
     const { obstacles, environment, counts } = this.#request;
     const all = await indexesOf(source.nodes[0]!);
-    if (all instanceof RefusedCommand) {
+    if (all instanceof Error) {
       counts.notes.add(
-        `warning: search indexes were not copied: allow FT._LIST and FT.INFO at the source, which answers ${all.text}`,
+        `warning: search indexes were not copied: allow FT._LIST and FT.INFO at the source, which answers ${all.message}`,
       );
       return undefined;
     }

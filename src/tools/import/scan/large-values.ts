@@ -14,7 +14,7 @@ import { UnheldValue } from "../../../rdb/obstacles.ts";
 import { startOf } from "../../../rdb/rdb-series.ts";
 import type { RdbValue } from "../../../rdb/rdb-values.ts";
 import type { Words } from "../../../resp/request-encoder.ts";
-import { itemsOf, pairsOf } from "../../remote/byte-reply.ts";
+import { itemsOf, mapOf } from "../../client/reply-value.ts";
 import { describeSeries, samplePages } from "../../remote/remote-series.ts";
 import {
   type PendingReply,
@@ -124,7 +124,7 @@ async function* pagesOf(
       yield { type, elements: page.map(bytesOfText) };
   } else if (type === "zset") {
     for await (const page of value.scan("ZSCAN", count)) {
-      const elements = [...pairsOf<string>(page)].map(([member, score]) => ({
+      const elements = [...mapOf<string>(page)].map(([member, score]) => ({
         member: bytesOfText(member),
         score: scoreOf(score),
       }));
@@ -142,7 +142,7 @@ async function* pagesOf(
 }
 
 async function hashPage(value: RemoteValue, page: readonly string[]): Promise<RdbValue> {
-  const pairs = [...pairsOf<string>(page)];
+  const pairs = [...mapOf<string>(page)];
   const expiries = await value.fieldExpiries(pairs.map(([field]) => field));
   // −2: the field has gone meanwhile. It may have expired, so it must not stay without an expiry.
   const elements = pairs.flatMap(([field, text], at) => {
@@ -164,7 +164,7 @@ function idBytes(id: string): Buffer {
 async function* streamCommands(value: RemoteValue, name: Buffer, count: number, bytesMax: number) {
   const { key } = value;
   const [info, groups] = await value.ask(["XINFO", "STREAM", key], ["XINFO", "GROUPS", key]);
-  const fields = pairsOf(info);
+  const fields = mapOf(info);
   const length = fields.get("length") as number;
   const state = {
     kind: "state",
@@ -178,7 +178,7 @@ async function* streamCommands(value: RemoteValue, name: Buffer, count: number, 
   const [firstId = "0-0"] = itemsOf<string>(fields.get("first-entry"));
   outline.add({ kind: "entry", id: idBytes(firstId), strings: [] });
   outline.add(state);
-  const rows = itemsOf(groups).map((group) => pairsOf(group));
+  const rows = itemsOf(groups).map((group) => mapOf(group));
   const pendingBytes =
     rows.reduce((sum, row) => sum + Number(row.get("pending")), 0) * PENDING_BYTES;
   if (pendingBytes > bytesMax) throw beyond("pending entries", pendingBytes, bytesMax);
@@ -193,7 +193,11 @@ async function* streamCommands(value: RemoteValue, name: Buffer, count: number, 
   yield outline.lastCommand(name);
 }
 
-async function addGroup(outline: StreamOutline, value: RemoteValue, row: Map<string, unknown>) {
+async function addGroup(
+  outline: StreamOutline,
+  value: RemoteValue,
+  row: ReadonlyMap<string, unknown>,
+) {
   const group = row.get("name") as string;
   const entriesRead = row.get("entries-read") as number | null | undefined;
   outline.add({
@@ -214,7 +218,7 @@ async function addGroup(outline: StreamOutline, value: RemoteValue, row: Map<str
       deliveredMs: delivered?.earliestMs ?? 0,
       deliveries: deliveries < DELIVERIES_MAX ? BigInt(deliveries) : DELIVERIES_MAX,
     });
-  for (const consumer of itemsOf(listed).map((each) => pairsOf<number>(each))) {
+  for (const consumer of itemsOf(listed).map((each) => mapOf<number>(each))) {
     const name = `${consumer.get("name")}`;
     const idleMs = consumer.get("idle")!;
     const inactiveMs = consumer.get("inactive") ?? idleMs;

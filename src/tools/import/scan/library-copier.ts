@@ -1,5 +1,4 @@
 /** Makes the target's libraries of functions equal to the source's. It deletes only libraries that it has loaded or adopted. */
-import { RefusedCommand } from "../../remote/byte-reply.ts";
 import { librariesOf } from "../../remote/libraries.ts";
 import { PASSING } from "../../remote/node-link.ts";
 import type { RemoteKeyspace } from "../../remote/remote-keyspace.ts";
@@ -23,7 +22,7 @@ export class LibraryCopier {
   async adopt(target: RemoteKeyspace): Promise<void> {
     const node = target.nodes[0]!;
     const libraries = await librariesOf(node);
-    if (libraries instanceof RefusedCommand) throw node.failure(["FUNCTION LIST"], libraries);
+    if (libraries instanceof Error) throw node.failure(["FUNCTION LIST"], libraries);
     this.#loaded = libraries;
   }
 
@@ -31,9 +30,9 @@ export class LibraryCopier {
     const wanted = new Map<string, string>();
     for (const node of source.nodes) {
       const libraries = await librariesOf(node);
-      if (libraries instanceof RefusedCommand) {
+      if (libraries instanceof Error) {
         const failure = node.failure(["FUNCTION LIST"], libraries);
-        if (PASSING.test(libraries.text)) throw failure;
+        if (PASSING.test(libraries.message)) throw failure;
         return this.#leaveOut(`the libraries cannot be read: ${failure.message}`);
       }
       for (const [name, code] of libraries)
