@@ -14,30 +14,15 @@ import { ECHOED_BYTES_MAX, echoed } from "../../execution/dispatch/error-text.ts
 import type { CommandContext, Handler, Handlers } from "../../execution/handler.ts";
 import { bulkOf } from "../../resp/reply-splitter.ts";
 import { askOtherNodes, countAtOtherNodes } from "./all-clients.ts";
+import { getName, nameProblem, setName } from "./any-port.ts";
 import { clientKill, clientTypeOf, hasType } from "./client-kill.ts";
 import { clientLine } from "./client-line.ts";
-import { nameProblem } from "./client-name.ts";
 import { TRACKING_HANDLERS } from "./client-tracking.ts";
 
 /** Notes the question: some libraries that do not send their name, such as fred, can be recognized by it. */
 function id({ client, reply }: CommandContext): void {
   client.hasAskedId = true;
   reply.integer(client.id);
-}
-
-function getName({ client, reply }: CommandContext): void {
-  if (client.name === "") reply.nullBulk();
-  else reply.bulkString(client.name);
-}
-
-function setName({ client, request, reply }: CommandContext): void {
-  const problem = nameProblem(request, 2, "Client names");
-  if (problem !== undefined) {
-    reply.error(problem);
-    return;
-  }
-  client.name = request.latin1(2);
-  reply.ok();
 }
 
 function setInfo({ client, request, reply }: CommandContext): void {

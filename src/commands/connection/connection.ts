@@ -4,47 +4,21 @@
  */
 
 import { redisVersion } from "../../base/redis-version.ts";
-import {
-  HELLO_NO_AUTH,
-  NO_PASSWORD,
-  WRONG_PASSWORD,
-} from "../../execution/access/authentication.ts";
+import { NO_PASSWORD, WRONG_PASSWORD } from "../../execution/access/authentication.ts";
 import { loggedName } from "../../execution/access/denial-log.ts";
 import { DEFAULT_USER } from "../../execution/access/user.ts";
-import { integerArgument, isWord, SYNTAX_ERROR } from "../../execution/arguments.ts";
+import { SYNTAX_ERROR } from "../../execution/arguments.ts";
 import type { Client } from "../../execution/client.ts";
 import { unwatchAll } from "../../execution/clients/watched-keys.ts";
 import { isShownAsPrimary, shardedCluster } from "../../execution/cluster-context.ts";
-import { echoed } from "../../execution/dispatch/error-text.ts";
 import { followedSource } from "../../execution/following.ts";
 import type { CommandContext, Handlers, ServerContext } from "../../execution/handler.ts";
 import { isRestricted } from "../../execution/pubsub/subscribed-state.ts";
-import type { ReplyWriter } from "../../resp/reply-writer.ts";
-import type { Request } from "../../resp/request.ts";
 import { replyModules } from "../shared/modules.ts";
-import { nameProblem } from "./client-name.ts";
+import { applyHello, quit, replyArgument, replyPong } from "./any-port.ts";
 
-/** Replies argument `index` as a bulk string. A large argument is sent without a copy. */
-function replyArgument(reply: ReplyWriter, request: Request, index: number): void {
-  if (!request.isLarge(index)) {
-    reply.bulk(request.bytes, request.starts[index]!, request.ends[index]!);
-    return;
-  }
-  const pieces = request.pieces(index);
-  reply.bulkPieces(
-    pieces.map((piece) => Buffer.from(piece.buffer, piece.byteOffset, piece.byteLength)),
-  );
-}
-
-function ping({ client, request, reply }: CommandContext): void {
-  if (request.count > 2) reply.error("ERR wrong number of arguments for 'ping' command");
-  else if (isRestricted(client)) {
-    reply.array(2);
-    reply.bulkString("pong");
-    if (request.count === 2) replyArgument(reply, request, 1);
-    else reply.bulkString("");
-  } else if (request.count === 2) replyArgument(reply, request, 1);
-  else reply.simple("PONG");
+function ping(context: CommandContext): void {
+  replyPong(context, isRestricted(context.client));
 }
 
 function echo({ request, reply }: CommandContext): void {
@@ -89,53 +63,10 @@ function authenticate(
   return false;
 }
 
-/** Carries out the options of HELLO. As in Redis, those before a wrong one stay in effect. False: an error has been replied. */
-function applyHelloOptions(context: CommandContext): boolean {
-  const { client, request, reply } = context;
-  for (let at = 2; at < request.count; at++) {
-    const values = request.count - 1 - at;
-    if (values >= 2 && isWord(request, at, "auth")) {
-      if (!authenticate(context, at + 1, at + 2)) return false;
-      at += 2;
-    } else if (values >= 1 && isWord(request, at, "setname")) {
-      const problem = nameProblem(request, ++at, "Client names");
-      if (problem !== undefined) {
-        reply.error(problem);
-        return false;
-      }
-      client.name = request.latin1(at);
-    } else {
-      reply.error(`ERR Syntax error in HELLO option '${echoed(request, at)}'`);
-      return false;
-    }
-  }
-  return true;
-}
-
 function hello(context: CommandContext): void {
-  const { server, client, request, reply } = context;
-  let protocol: number = reply.protocol;
-  if (request.count > 1) {
-    protocol = integerArgument(request, 1);
-    if (Number.isNaN(protocol)) {
-      reply.error("ERR Protocol version is not an integer or out of range");
-      return;
-    }
-    if (protocol !== 2 && protocol !== 3) {
-      reply.error("NOPROTO unsupported protocol version");
-      return;
-    }
-  }
-  if (!applyHelloOptions(context)) return;
-  if (!client.isAuthenticated) {
-    reply.error(HELLO_NO_AUTH);
-    return;
-  }
-  reply.protocol = protocol as 2 | 3;
-  replyServer(server, reply, client.id);
-}
-
-function replyServer(server: ServerContext, reply: ReplyWriter, clientId: number): void {
+  const { server, client, reply } = context;
+  const logIn = (nameAt: number, passwordAt: number) => authenticate(context, nameAt, passwordAt);
+  if (!applyHello(context, logIn)) return;
   const zone = server.config.get("availability-zone");
   reply.map(zone === "" ? 7 : 8);
   reply.bulkString("server");
@@ -145,7 +76,7 @@ function replyServer(server: ServerContext, reply: ReplyWriter, clientId: number
   reply.bulkString("proto");
   reply.integer(reply.protocol);
   reply.bulkString("id");
-  reply.integer(clientId);
+  reply.integer(client.id);
   reply.bulkString("mode");
   reply.bulkString(shardedCluster(server) === undefined ? "standalone" : "cluster");
   reply.bulkString("role");
@@ -179,11 +110,6 @@ function reset({ server, client, reply }: CommandContext): void {
   client.isFeed = false;
   server.users.logIn(client, server.users.newcomer);
   reply.simple("RESET");
-}
-
-function quit({ client, reply }: CommandContext): void {
-  reply.ok();
-  client.isClosing = true;
 }
 
 export const CONNECTION_HANDLERS: Handlers = { ping, echo, hello, auth, reset, quit };

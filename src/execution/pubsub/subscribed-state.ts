@@ -9,5 +9,9 @@ export function isRestricted(client: Client): boolean {
 /** Returns the error if the client's subscriptions forbid the command. */
 export function subscribedRefusal(client: Client, spec: CommandSpec): string | undefined {
   if (spec.runsWhileSubscribed || !isRestricted(client)) return undefined;
-  return `ERR Can't execute '${spec.name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context`;
+  return notWhileSubscribed(spec.name);
+}
+
+export function notWhileSubscribed(name: string): string {
+  return `ERR Can't execute '${name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context`;
 }

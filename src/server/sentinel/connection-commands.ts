@@ -1,16 +1,22 @@
 /** The commands of the Sentinel port that are about the connection or the process: AUTH, HELLO, CLIENT, PING, QUIT, INFO, ROLE. */
 
-import { nameProblem } from "../../commands/connection/client-name.ts";
+import {
+  applyHello,
+  getName,
+  nameProblem,
+  quit,
+  replyPong,
+  setName,
+} from "../../commands/connection/any-port.ts";
 import { DKV_VERSION } from "../../commands/shared/version.ts";
 import {
-  HELLO_NO_AUTH,
   isPasswordAccepted,
   NO_PASSWORD,
   WRONG_PASSWORD,
 } from "../../execution/access/authentication.ts";
 import { DEFAULT_USER } from "../../execution/access/user.ts";
 import { UNCONFIRMED } from "../../execution/access/users.ts";
-import { integerArgument, isWord, SYNTAX_ERROR } from "../../execution/arguments.ts";
+import { isWord, SYNTAX_ERROR } from "../../execution/arguments.ts";
 import { echoed } from "../../execution/dispatch/error-text.ts";
 import type { SentinelCommands, SentinelContext, SentinelService } from "./sentinel-client.ts";
 import { hasFewCommands } from "./subscriptions.ts";
@@ -35,19 +41,7 @@ export function replyHelpLines({ reply }: SentinelContext, lines: readonly strin
 }
 
 function ping(context: SentinelContext): void {
-  const { request, reply } = context;
-  if (request.count > 2) reply.error("ERR wrong number of arguments for 'ping' command");
-  else if (hasFewCommands(context)) {
-    reply.array(2);
-    reply.bulkString("pong");
-    reply.bulkLatin1(request.count === 2 ? request.latin1(1) : "");
-  } else if (request.count === 2) reply.bulkLatin1(request.latin1(1));
-  else reply.simple("PONG");
-}
-
-function quit({ client, reply }: SentinelContext): void {
-  reply.ok();
-  client.isClosing = true;
+  replyPong(context, hasFewCommands(context));
 }
 
 /** Returns false if the password at argument `index` is wrong: the error has been replied. */
@@ -78,66 +72,19 @@ function auth(context: SentinelContext): void {
   else if (authenticate(context, user, request.count - 1)) reply.ok();
 }
 
-/** Returns false if argument `index` is no name: the error has been replied. */
-function setName({ client, request, reply }: SentinelContext, index: number): boolean {
-  const problem = nameProblem(request, index, "Client names");
-  if (problem === undefined) client.name = request.latin1(index);
-  else reply.error(problem);
-  return problem === undefined;
-}
-
-/** As in Redis, the options before a wrong one stay in effect. Returns false if an error has been replied. */
-function applyHelloOptions(context: SentinelContext): boolean {
-  const { request, reply } = context;
-  for (let at = 2; at < request.count; at++) {
-    const values = request.count - 1 - at;
-    if (values >= 2 && isWord(request, at, "auth")) {
-      if (!authenticate(context, request.latin1(at + 1), at + 2)) return false;
-      at += 2;
-    } else if (values >= 1 && isWord(request, at, "setname")) {
-      if (!setName(context, ++at)) return false;
-    } else {
-      reply.error(`ERR Syntax error in HELLO option '${echoed(request, at)}'`);
-      return false;
-    }
-  }
-  return true;
-}
-
 function hello(context: SentinelContext): void {
   const { client, request, reply } = context;
-  const protocol = request.count > 1 ? integerArgument(request, 1) : reply.protocol;
-  if (protocol !== 2 && protocol !== 3) {
-    reply.error(
-      Number.isNaN(protocol)
-        ? "ERR Protocol version is not an integer or out of range"
-        : "NOPROTO unsupported protocol version",
-    );
-    return;
-  }
-  if (!applyHelloOptions(context)) return;
-  if (!client.isAuthenticated) {
-    reply.error(HELLO_NO_AUTH);
-    return;
-  }
-  reply.protocol = protocol;
+  const logIn = (nameAt: number, passwordAt: number) =>
+    authenticate(context, request.latin1(nameAt), passwordAt);
+  if (!applyHello(context, logIn)) return;
   reply.map(6);
   for (const word of ["server", "redis", "version", context.service.redisVersion, "proto"])
     reply.bulkString(word);
-  reply.integer(protocol);
+  reply.integer(reply.protocol);
   reply.bulkString("id");
   reply.integer(client.id);
   for (const word of ["mode", "sentinel", "modules"]) reply.bulkString(word);
   reply.array(0);
-}
-
-function clientSetName(context: SentinelContext): void {
-  if (setName(context, 2)) context.reply.ok();
-}
-
-function clientGetName({ client, reply }: SentinelContext): void {
-  if (client.name === "") reply.nullBulk();
-  else reply.bulkLatin1(client.name);
 }
 
 /** The port has no CLIENT LIST that could show the value. */
@@ -219,12 +166,12 @@ export const CONNECTION_COMMANDS: SentinelCommands = {
   quit: { arity: -1, runsWithoutAuth: true, runsSubscribed: true, run: quit },
   info: { arity: -1, run: info },
   role: { arity: 1, run: role },
-  "client|getname": { arity: 2, run: clientGetName },
+  "client|getname": { arity: 2, run: getName },
   "client|help": { arity: 2, run: (context) => replyHelpLines(context, CLIENT_HELP) },
   "client|id": { arity: 2, run: ({ client, reply }) => reply.integer(client.id) },
   "client|no-evict": { arity: 3, run: clientSwitch },
   "client|no-touch": { arity: 3, run: clientSwitch },
   "client|setinfo": { arity: 4, run: clientSetInfo },
-  "client|setname": { arity: 3, run: clientSetName },
+  "client|setname": { arity: 3, run: setName },
   "client|tracking": { arity: -3, run: clientSwitch },
 };

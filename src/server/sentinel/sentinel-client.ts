@@ -1,8 +1,8 @@
 /** One client of the Sentinel port as its commands see it, and the form of those commands. */
+
+import type { PortContext } from "../../commands/connection/any-port.ts";
 import type { User } from "../../execution/access/user.ts";
 import type { Users } from "../../execution/access/users.ts";
-import type { ReplyWriter } from "../../resp/reply-writer.ts";
-import type { Request } from "../../resp/request.ts";
 import type { MonitoredSet } from "./sentinel-view.ts";
 
 export interface SentinelClient {
@@ -35,11 +35,9 @@ export interface SentinelService {
   failOver(set: MonitoredSet): Promise<string | undefined>;
 }
 
-export interface SentinelContext {
+export interface SentinelContext extends PortContext {
   readonly service: SentinelService;
   readonly client: SentinelClient;
-  readonly request: Request;
-  readonly reply: ReplyWriter;
 }
 
 export interface SentinelCommand {

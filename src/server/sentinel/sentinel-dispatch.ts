@@ -5,6 +5,7 @@ import {
   unknownCommand,
   unknownSubcommand,
 } from "../../execution/dispatch/error-text.ts";
+import { notWhileSubscribed } from "../../execution/pubsub/subscribed-state.ts";
 import { CONNECTION_COMMANDS } from "./connection-commands.ts";
 import type { SentinelContext } from "./sentinel-client.ts";
 import { SENTINEL_SUBCOMMANDS } from "./sentinel-commands.ts";
@@ -17,10 +18,6 @@ const CONTAINERS = new Set(["client", "sentinel"]);
 
 function wrongArity(name: string): string {
   return `ERR wrong number of arguments for '${name}' command`;
-}
-
-function notWhileSubscribed(name: string): string {
-  return `ERR Can't execute '${name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context`;
 }
 
 /** Runs the request, which has a word at least. Returns a promise if the reply is written later. */
