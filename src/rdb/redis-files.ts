@@ -11,6 +11,7 @@
  */
 import { basename, dirname, join } from "node:path";
 import type { File, FileSystem } from "../base/disk/file-system.ts";
+import { measureFile } from "../base/disk/whole-files.ts";
 import { splitInline } from "../resp/inline.ts";
 import { Request } from "../resp/request.ts";
 
@@ -148,10 +149,7 @@ function checkLastFile(fileSystem: FileSystem, path: string, manifest: Buffer): 
     ...own.filter((name) => manifest.includes(name.slice(prefix.length))).map(incrementNumberOf),
   );
   for (const name of own.filter((each) => incrementNumberOf(each) > last)) {
-    const file = fileSystem.open(join(directory, name), "read");
-    const bytes = file.size();
-    file.close();
-    if (bytes > 0)
+    if (measureFile(fileSystem, join(directory, name)) > 0)
       throw new AofError(
         `the manifest ${path} lacks the later file ${name}: restore the manifest from a copy, or move that file away`,
       );

@@ -15,7 +15,8 @@
  */
 import { z } from "zod";
 import { xxh64 } from "../base/bytes/checksum.ts";
-import { type FileSystem, readSmallFile } from "../base/disk/file-system.ts";
+import type { FileSystem } from "../base/disk/file-system.ts";
+import { readSmallFile, replaceSmallFile } from "../base/disk/whole-files.ts";
 import { CorruptionError } from "../base/errors.ts";
 
 /** Frames from `first` up to the next run's are of `epoch`. */
@@ -126,15 +127,7 @@ function writeEpochs(fileSystem: FileSystem, directory: string, all: readonly Ep
   const path = `${directory}/${EPOCHS_FILE}`;
   const runs = all.map(({ epoch, first }) => [epoch, first] as const);
   const content = { format: FORMAT, runs, checksum: checksumOf(runs) };
-  const file = fileSystem.open(`${path}.new`, "create");
-  try {
-    file.write(Buffer.from(`${JSON.stringify(content)}\n`), 0);
-    file.sync();
-  } finally {
-    file.close();
-  }
-  fileSystem.rename(`${path}.new`, path);
-  fileSystem.syncDirectory(directory);
+  replaceSmallFile(fileSystem, path, `${JSON.stringify(content)}\n`);
 }
 
 function checksumOf(runs: readonly (readonly [number, number])[]): string {

@@ -62,6 +62,16 @@ export interface ArenaViews {
   readonly words64: BigUint64Array;
 }
 
+/** Returns memory of whole words. It is not shared, since shared memory is freed late. */
+export const newViews = (bytes: number): ArenaViews => {
+  const buffer = new ArrayBuffer(Math.ceil(bytes / 8) * 8);
+  return {
+    bytes: Buffer.from(buffer, 0, bytes),
+    words: new Int32Array(buffer),
+    words64: new BigUint64Array(buffer),
+  };
+};
+
 export const readUint64 = (words: Int32Array, offset: number): number =>
   (words[offset >>> 2]! >>> 0) + (words[(offset >>> 2) + 1]! >>> 0) * TWO_32;
 

@@ -8,6 +8,7 @@ import {
   FRAME_HEADER_BYTES,
   FRAME_MAGIC,
   frameLengthAt,
+  newViews,
   readUint64,
 } from "./frame.ts";
 import type { Segment } from "./segment.ts";
@@ -154,13 +155,4 @@ async function readFile(
   } finally {
     segment.endRead();
   }
-}
-
-function newViews(bytes: number): ArenaViews {
-  const buffer = new ArrayBuffer(Math.ceil(bytes / 8) * 8);
-  return {
-    bytes: Buffer.from(buffer, 0, bytes),
-    words: new Int32Array(buffer),
-    words64: new BigUint64Array(buffer),
-  };
 }

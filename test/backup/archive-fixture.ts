@@ -7,10 +7,10 @@ import { eachArchivedFrame } from "../../src/backup/repository/frames.ts";
 import type { BaseEntry, LineRef, LogEntry } from "../../src/backup/repository/names.ts";
 import { Repository } from "../../src/backup/repository/repository.ts";
 import { RECORD_HEADER_BYTES, RecordType, recordBytes } from "../../src/base/record/record.ts";
-import { newViews } from "../../src/store/directory/checkpoint.ts";
 import { encodeSlotMoves } from "../../src/store/log/slot-moves.ts";
 import {
   FRAME_HEADER_BYTES,
+  newViews,
   readFrame,
   SEGMENT_HEADER_BYTES,
   sealFrame,

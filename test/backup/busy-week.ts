@@ -14,8 +14,12 @@ import {
 } from "../../src/backup/repository/names.ts";
 import { Repository } from "../../src/backup/repository/repository.ts";
 import { SLOT_COUNT } from "../../src/base/slots/slot.ts";
-import { newViews } from "../../src/store/directory/checkpoint.ts";
-import { FRAME_HEADER_BYTES, SEGMENT_HEADER_BYTES, sealFrame } from "../../src/wal/frame.ts";
+import {
+  FRAME_HEADER_BYTES,
+  newViews,
+  SEGMENT_HEADER_BYTES,
+  sealFrame,
+} from "../../src/wal/frame.ts";
 import { MemoryObjects } from "../support/memory-objects.ts";
 import { START_MS, seededBytes } from "./archive-fixture.ts";
 

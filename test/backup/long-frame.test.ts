@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import { LongFrame } from "../../src/backup/archiver/long-frame.ts";
 import { writeChecksum } from "../../src/base/bytes/checksum.ts";
-import { newViews } from "../../src/store/directory/checkpoint.ts";
+import { newViews } from "../../src/wal/frame.ts";
 import { MemoryFileSystem } from "../support/memory-file-system.ts";
 
 test.each([

@@ -15,6 +15,7 @@ import {
   xxh64,
 } from "../../base/bytes/checksum.ts";
 import type { FileSystem } from "../../base/disk/file-system.ts";
+import { readSmallFile, writeSmallFile } from "../../base/disk/whole-files.ts";
 import { DiskError } from "../../base/errors.ts";
 import { VerifiedTableBytes } from "../../lsm/table/verified-bytes.ts";
 import { BACKUP_DIRECTORY, removeTableLinks } from "../../store/directory/archive-access.ts";
@@ -99,12 +100,7 @@ export class BaseTables {
     const content = Buffer.concat([Buffer.alloc(CHECKSUM_BYTES), text]);
     writeChecksum(text, content, 0);
     try {
-      const file = this.#files.fileSystem.open(`${this.#folder}/${SENT_FILE}`, "create");
-      try {
-        file.write(content, 0);
-      } finally {
-        file.close();
-      }
+      writeSmallFile(this.#files.fileSystem, `${this.#folder}/${SENT_FILE}`, content, "unsynced");
     } catch (error) {
       if (!(error instanceof DiskError)) throw error;
     }
@@ -134,13 +130,8 @@ export class BaseTables {
 
 function readSent(fileSystem: FileSystem, path: string): Map<string, readonly TablePiece[]> {
   if (!fileSystem.exists(path)) return new Map();
-  const file = fileSystem.open(path, "read");
-  try {
-    const content = Buffer.alloc(Math.max(CHECKSUM_BYTES, file.size()));
-    file.read(content, 0);
-    const text = content.subarray(CHECKSUM_BYTES);
-    return new Map(checksumMatches(text, content, 0) ? JSON.parse(text.toString()) : []);
-  } finally {
-    file.close();
-  }
+  const content = readSmallFile(fileSystem, path);
+  if (content.length < CHECKSUM_BYTES) return new Map();
+  const text = content.subarray(CHECKSUM_BYTES);
+  return new Map(checksumMatches(text, content, 0) ? JSON.parse(text.toString()) : []);
 }

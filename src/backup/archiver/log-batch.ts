@@ -1,12 +1,12 @@
 /** Reads the next frames for a log object from the log's files, and checks that they continue the archive. */
 import type { File, FileSystem } from "../../base/disk/file-system.ts";
 import { type ChainLink, type LogPlace, linkOf } from "../../store/directory/archive-access.ts";
-import { newViews } from "../../store/directory/checkpoint.ts";
 import {
   type ArenaViews,
   FRAME_HEADER_BYTES,
   frameLengthAt,
   framePreviousAt,
+  newViews,
   readFrame,
 } from "../../wal/frame.ts";
 import { MARK_BYTES } from "../../wal/segment.ts";

@@ -12,12 +12,12 @@ import {
   recordBytesAt,
   typeAt,
 } from "../../base/record/record.ts";
-import { newViews } from "../../store/directory/checkpoint.ts";
 import {
   type ArenaViews,
   FRAME_HEADER_BYTES,
   frameChecksumAt,
   framePreviousAt,
+  newViews,
   readFrame,
   sealFrame,
 } from "../../wal/frame.ts";

@@ -1,13 +1,13 @@
 /** Reads a run of frames for the repository: whether it is one chain, where it begins and ends, and its flushes and moves. */
 import { DATABASE_COUNT_MAX, spaceOfSlot } from "../../base/slots/database.ts";
 import type { SlotRange } from "../../base/slots/slot-ranges.ts";
-import { newViews } from "../../store/directory/checkpoint.ts";
 import { readFrameSteps } from "../../store/slots/frame-steps.ts";
 import {
   type ArenaViews,
   frameChecksumAt,
   frameLengthAt,
   framePreviousAt,
+  newViews,
   readFrame,
 } from "../../wal/frame.ts";
 import type { ArchivedFlush, ArchivedMoveStep } from "./documents.ts";

@@ -9,11 +9,11 @@ import { createHmac } from "node:crypto";
 import type { z } from "zod";
 import { assert } from "../../base/assert.ts";
 import { freeBuffer } from "../../base/memory/slab-pool.ts";
-import { newViews } from "../../store/directory/checkpoint.ts";
 import {
   type ArenaViews,
   FRAME_HEADER_BYTES,
   frameChecksumAt,
+  newViews,
   readFrame,
   SEGMENT_HEADER_BYTES,
 } from "../../wal/frame.ts";

@@ -14,10 +14,11 @@ import type { FileSystem } from "../../base/disk/file-system.ts";
 import type { HashSeed } from "../../base/record/order-hash.ts";
 import { segmentRecordsMax } from "../../lsm/memtable/memory-segment.ts";
 import { CHECKPOINT_SEGMENT } from "../../store/directory/checkpoint.ts";
-import { newViews, readSegmentFile } from "../../store/log/segment-file.ts";
+import { readSegmentFile } from "../../store/log/segment-file.ts";
 import {
   frameChecksumAt,
   frameLengthAt,
+  newViews,
   readFrame,
   SEGMENT_HEADER_BYTES,
   writeSegmentHeader,

@@ -8,7 +8,8 @@
  */
 import { join } from "node:path";
 import { z } from "zod";
-import { type FileSystem, readSmallFile } from "../../base/disk/file-system.ts";
+import type { FileSystem } from "../../base/disk/file-system.ts";
+import { readSmallFile } from "../../base/disk/whole-files.ts";
 import { CURRENT } from "../../lsm/manifest/manifest.ts";
 import { CHECKPOINT_MANIFEST } from "../../store/directory/checkpoint.ts";
 import { type Identity, readIdentity, writeIdentity } from "../../store/directory/identity.ts";

@@ -372,19 +372,3 @@ export function freeBytesOf({ blocks, bavail, bsize, frsize = 0 }: FileSystemSta
   if (blocks === 0) return UNSIZED_FREE_BYTES;
   return bavail * (frsize === 0 ? bsize : frsize);
 }
-
-/** Returns the whole of a small file, or its first `bytesMax`. */
-export function readSmallFile(
-  fileSystem: FileSystem,
-  path: string,
-  bytesMax = Number.POSITIVE_INFINITY,
-): Buffer {
-  const file = fileSystem.open(path, "read");
-  try {
-    const bytes = Buffer.alloc(Math.min(file.size(), bytesMax));
-    file.read(bytes, 0);
-    return bytes;
-  } finally {
-    file.close();
-  }
-}

@@ -13,7 +13,8 @@
  *     <node id> <cluster id>\n
  */
 
-import { type FileSystem, readSmallFile } from "../../base/disk/file-system.ts";
+import type { FileSystem } from "../../base/disk/file-system.ts";
+import { readSmallFile } from "../../base/disk/whole-files.ts";
 import { StartupError } from "../../base/errors.ts";
 import { SLOT_COUNT } from "../../base/slots/slot.ts";
 import type { Coordinator, Operation } from "../coordination/coordinator.ts";

@@ -12,7 +12,8 @@
  *     <node id> <cluster id> <set id>\n
  */
 
-import { type FileSystem, readSmallFile } from "../../base/disk/file-system.ts";
+import type { FileSystem } from "../../base/disk/file-system.ts";
+import { readSmallFile, writeSmallFile } from "../../base/disk/whole-files.ts";
 import { CorruptionError, StartupError } from "../../base/errors.ts";
 import { RESTORED_SET_FILE } from "../../store/directory/restore-marker.ts";
 import type { Coordinator } from "../coordination/coordinator.ts";
@@ -65,10 +66,8 @@ export function writeRestoredSetNote(
   directory: string,
   { nodeId, clusterId, setId }: RestoredSetNote,
 ): void {
-  const file = fileSystem.open(`${directory}/${RESTORED_SET_FILE}`, "create");
-  file.write(Buffer.from(`${nodeId} ${clusterId} ${setId}\n`), 0);
-  file.sync();
-  file.close();
+  const note = `${nodeId} ${clusterId} ${setId}\n`;
+  writeSmallFile(fileSystem, `${directory}/${RESTORED_SET_FILE}`, note, "synced");
   fileSystem.syncDirectory(directory);
 }
 

@@ -10,7 +10,8 @@
  * The node starts with a new id, so nothing that it has promised or acknowledged is taken for the spare's.
  */
 
-import { type FileSystem, readSmallFile } from "../../base/disk/file-system.ts";
+import type { FileSystem } from "../../base/disk/file-system.ts";
+import { readSmallFile } from "../../base/disk/whole-files.ts";
 import { CorruptionError } from "../../base/errors.ts";
 import { BACKUP_DIRECTORY } from "../../store/directory/archive-access.ts";
 import { STAGING } from "../../store/directory/checkpoint-staging.ts";

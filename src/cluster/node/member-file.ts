@@ -14,7 +14,8 @@
 import { z } from "zod";
 import { assert } from "../../base/assert.ts";
 import { xxh64 } from "../../base/bytes/checksum.ts";
-import { type File, type FileSystem, readSmallFile } from "../../base/disk/file-system.ts";
+import type { File, FileSystem } from "../../base/disk/file-system.ts";
+import { readSmallFile } from "../../base/disk/whole-files.ts";
 import { CorruptionError, DiskFullError } from "../../base/errors.ts";
 import { isSameBoot } from "../../base/process/host.ts";
 import { ID } from "../coordination/paths.ts";

@@ -15,7 +15,8 @@
  */
 import { xxh64 } from "../../base/bytes/checksum.ts";
 import type { Clock, Timer } from "../../base/clock.ts";
-import { type FileSystem, readSmallFile } from "../../base/disk/file-system.ts";
+import type { FileSystem } from "../../base/disk/file-system.ts";
+import { readSmallFile } from "../../base/disk/whole-files.ts";
 import { DiskError } from "../../base/errors.ts";
 import type { Logger } from "../../base/logger.ts";
 import type { FoundDocument } from "../coordination/document-folder.ts";

@@ -514,7 +514,10 @@ export class TableReader implements BlockSource, HeldTable {
   }
 }
 
-const readSection = (file: TableFile, section: TableSection): Uint8Array => {
+export const readSection = (
+  file: Pick<TableFile, "path" | "read">,
+  section: TableSection,
+): Uint8Array => {
   const bytes = new Uint8Array(section.bytes);
   const read = file.read(bytes, section.offset);
   if (read !== bytes.length) {

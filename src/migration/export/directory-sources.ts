@@ -7,6 +7,7 @@
 
 import type { Clock } from "../../base/clock.ts";
 import type { FileSystem } from "../../base/disk/file-system.ts";
+import { measureFolder } from "../../base/disk/whole-files.ts";
 import { MemberFile, type MemberState } from "../../cluster/node/member-file.ts";
 import { openIndexes } from "../../search/index/indexes.ts";
 import { IMPORTING_FILE } from "../../store/directory/import-marker.ts";
@@ -32,13 +33,7 @@ interface DirectorySource extends ExportSource {
 }
 
 function bytesIn(fileSystem: FileSystem, folder: string): number {
-  let bytes = 0;
-  for (const name of fileSystem.exists(folder) ? fileSystem.list(folder) : []) {
-    const file = fileSystem.open(`${folder}/${name}`, "read");
-    bytes += file.size();
-    file.close();
-  }
-  return bytes;
+  return fileSystem.exists(folder) ? measureFolder(fileSystem, folder) : 0;
 }
 
 function sourceOf(directory: string, parts: DirectoryParts): DirectorySource {

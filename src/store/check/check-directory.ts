@@ -8,7 +8,8 @@
  * tables, which a start would hold too.
  */
 
-import { type FileSystem, readSmallFile } from "../../base/disk/file-system.ts";
+import type { FileSystem } from "../../base/disk/file-system.ts";
+import { measureFile, readSmallFile } from "../../base/disk/whole-files.ts";
 import { StartupError } from "../../base/errors.ts";
 import {
   countsOf,
@@ -349,7 +350,7 @@ class DirectoryCheck {
     const sum = (part: string, paths: readonly string[]): PartReport => ({
       part,
       files: paths.length,
-      bytes: paths.reduce((bytes, path) => bytes + sizeOf(fileSystem, path), 0),
+      bytes: paths.reduce((bytes, path) => bytes + measureFile(fileSystem, path), 0),
     });
     const tables = this.#list(TABLES);
     const isTable = (name: string): boolean => name.endsWith(".table");
@@ -393,11 +394,4 @@ function runsOf(state: VersionState | undefined): TableMeta[][] {
   if (state === undefined) return [];
   const deeper = state.levels.slice(1).map((tables) => [...tables]);
   return [...level0Runs(state.levels[0]!), ...deeper].filter((run) => run.length > 0);
-}
-
-function sizeOf(fileSystem: FileSystem, path: string): number {
-  const file = fileSystem.open(path, "read");
-  const bytes = file.size();
-  file.close();
-  return bytes;
 }

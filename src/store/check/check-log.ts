@@ -6,6 +6,7 @@
  * it is damage, and the check goes on behind it.
  */
 import type { FileSystem } from "../../base/disk/file-system.ts";
+import { measureFile } from "../../base/disk/whole-files.ts";
 import { Uint32List } from "../../base/memory/uint32-list.ts";
 import { findMalformed } from "../../base/record/record-form.ts";
 import type { FlushSource } from "../../lsm/memtable/flush-source.ts";
@@ -172,10 +173,7 @@ class LogCheck {
   }
 
   #sizeOf(name: string): number {
-    const file = this.#context.fileSystem.open(`${this.#context.directory}/${name}`, "read");
-    const size = file.size();
-    file.close();
-    return size;
+    return measureFile(this.#context.fileSystem, `${this.#context.directory}/${name}`);
   }
 
   #read(bytes: number): void {

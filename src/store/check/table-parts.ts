@@ -14,9 +14,9 @@ import {
   FOOTER_BYTES,
   type Footer,
   type TableProperties,
-  type TableSection,
 } from "../../lsm/table/table-format.ts";
 import { TableIndex } from "../../lsm/table/table-index.ts";
+import { readSection } from "../../lsm/table/table-reader.ts";
 import { metaOf, tablePath } from "../../lsm/table/table-writer.ts";
 import type { KeyHashing } from "./check-records.ts";
 import type { Findings } from "./findings.ts";
@@ -109,14 +109,4 @@ function decodeFilter(
     throw new CorruptionError("table filter is not whole lines", place);
   }
   return new Filter(new Uint32Array(bytes.buffer), footer.filterProbes);
-}
-
-function readSection(file: File, section: TableSection): Uint8Array {
-  const bytes = new Uint8Array(section.bytes);
-  const read = file.read(bytes, section.offset);
-  if (read !== bytes.length) {
-    const place = { path: file.path, offset: section.offset + read };
-    throw new CorruptionError("table is cut short", place);
-  }
-  return bytes;
 }

@@ -12,11 +12,12 @@ import {
   FRAME_HEADER_BYTES,
   FRAME_MAGIC,
   frameChecksumAt,
+  newViews,
   readFrame,
 } from "../../wal/frame.ts";
 import { MARK_BYTES, type Segment } from "../../wal/segment.ts";
 import type { StoreParts } from "../store-parts.ts";
-import { type Checkpoint, captureCheckpoint, newViews } from "./checkpoint.ts";
+import { type Checkpoint, captureCheckpoint } from "./checkpoint.ts";
 
 /** In a data directory: the tables that a base still has to send, and what it knows of those that are sent. */
 export const BACKUP_DIRECTORY = "dkv-backup-state";

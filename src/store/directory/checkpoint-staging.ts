@@ -21,7 +21,8 @@
 
 import { z } from "zod";
 import { xxh64 } from "../../base/bytes/checksum.ts";
-import { type File, type FileSystem, readSmallFile } from "../../base/disk/file-system.ts";
+import type { File, FileSystem } from "../../base/disk/file-system.ts";
+import { measureFolder, readSmallFile, writeSmallFile } from "../../base/disk/whole-files.ts";
 import { CorruptionError, DiskFullError } from "../../base/errors.ts";
 import { LOST_MARK } from "../../lsm/corruption.ts";
 import { CURRENT, decodeManifest } from "../../lsm/manifest/manifest.ts";
@@ -36,6 +37,7 @@ import { EpochRuns } from "../../wal/epoch-runs.ts";
 import {
   frameChecksumAt,
   frameLengthAt,
+  newViews,
   readFrame,
   readSegmentHeader,
   SEGMENT_HEADER_BYTES,
@@ -52,7 +54,6 @@ import {
   type CheckpointFile,
   checkpointTables,
   isCheckpoint,
-  newViews,
   tableName,
 } from "./checkpoint.ts";
 
@@ -287,11 +288,7 @@ export class CheckpointStaging {
   }
 
   #read(name: string): Uint8Array {
-    const file = this.#fileSystem.open(`${this.#staging}/${name}`, "read");
-    const bytes = new Uint8Array(file.size());
-    file.read(bytes, 0);
-    file.close();
-    return bytes;
+    return readSmallFile(this.#fileSystem, `${this.#staging}/${name}`);
   }
 
   #mark(name: string): void {
@@ -299,13 +296,7 @@ export class CheckpointStaging {
   }
 
   #writeNow(name: string, bytes: Uint8Array): void {
-    const file = this.#fileSystem.open(`${this.#staging}/${name}`, "create");
-    try {
-      file.write(bytes, 0);
-      file.sync();
-    } finally {
-      file.close();
-    }
+    writeSmallFile(this.#fileSystem, `${this.#staging}/${name}`, bytes, "synced");
   }
 
   #damage(name: string, message: string): CorruptionError {
@@ -338,13 +329,7 @@ export function dropData(fileSystem: FileSystem, directory: string): void {
 }
 
 export function measureStaged(fileSystem: FileSystem, directory: string): number {
-  let bytes = 0;
-  for (const name of fileSystem.list(`${directory}/${STAGING}`)) {
-    const file = fileSystem.open(`${directory}/${STAGING}/${name}`, "read");
-    bytes += file.size();
-    file.close();
-  }
-  return bytes;
+  return measureFolder(fileSystem, `${directory}/${STAGING}`);
 }
 
 /** Returns true if a later checkpoint could use the staged files. */

@@ -28,6 +28,7 @@ import type { EpochRun } from "../../wal/epoch-runs.ts";
 import {
   type ArenaViews,
   type FrameFields,
+  newViews,
   readFrame,
   SEGMENT_HEADER_BYTES,
   writeSegmentHeader,
@@ -229,14 +230,4 @@ async function readTable(
   } finally {
     file.close();
   }
-}
-
-/** Frames have whole words. */
-export function newViews(bytes: number): ArenaViews {
-  const buffer = new ArrayBuffer(Math.ceil(bytes / 8) * 8);
-  return {
-    bytes: Buffer.from(buffer, 0, bytes),
-    words: new Int32Array(buffer),
-    words64: new BigUint64Array(buffer),
-  };
 }

@@ -6,6 +6,7 @@
  * It is written before a file gets its name, and also has the line of the file that this replaces. So it is true after a crash.
  */
 import type { FileSystem } from "../../base/disk/file-system.ts";
+import { replaceSmallFile } from "../../base/disk/whole-files.ts";
 
 export const EXPORTED_FILE = "EXPORTED";
 const CHECKSUM_BYTES = 8;
@@ -13,12 +14,10 @@ const MARKER_BYTES_MAX = 256;
 
 export class ExportMarker {
   readonly #fileSystem: FileSystem;
-  readonly #directory: string;
   readonly #path: string;
 
   constructor(fileSystem: FileSystem, directory: string) {
     this.#fileSystem = fileSystem;
-    this.#directory = directory;
     this.#path = `${directory}/${EXPORTED_FILE}`;
   }
 
@@ -31,17 +30,8 @@ export class ExportMarker {
 
   /** Names these files durably, and no others. */
   write(paths: readonly string[]): void {
-    const fileSystem = this.#fileSystem;
     const text = paths.map((path) => `${this.#lineOf(path)}\n`).join("");
-    const file = fileSystem.open(`${this.#path}.new`, "create");
-    try {
-      file.write(Buffer.from(text), 0);
-      file.sync();
-    } finally {
-      file.close();
-    }
-    fileSystem.rename(file.path, this.#path);
-    fileSystem.syncDirectory(this.#directory);
+    replaceSmallFile(this.#fileSystem, this.#path, text);
   }
 
   #lineOf(path: string): string {

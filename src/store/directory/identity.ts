@@ -8,7 +8,8 @@
  */
 
 import { z } from "zod";
-import { type FileSystem, readSmallFile } from "../../base/disk/file-system.ts";
+import type { FileSystem } from "../../base/disk/file-system.ts";
+import { readSmallFile, replaceSmallFile } from "../../base/disk/whole-files.ts";
 import { CorruptionError, StartupError } from "../../base/errors.ts";
 import { CRC16_FORMAT } from "../../base/record/formats.ts";
 import type { SlotHash } from "../../base/slots/slot.ts";
@@ -77,12 +78,7 @@ export function raiseFormat(fileSystem: FileSystem, directory: string, format: n
 
 export function writeIdentity(fileSystem: FileSystem, directory: string, identity: Identity): void {
   const path = `${directory}/${FILE_NAME}`;
-  const file = fileSystem.open(`${path}.new`, "create");
-  file.write(Buffer.from(`${JSON.stringify(identity)}\n`), 0);
-  file.sync();
-  file.close();
-  fileSystem.rename(`${path}.new`, path);
-  fileSystem.syncDirectory(directory);
+  replaceSmallFile(fileSystem, path, `${JSON.stringify(identity)}\n`);
 }
 
 /** Throws CorruptionError when the file is not an identity of this format. */

@@ -9,6 +9,7 @@
  */
 
 import type { FileSystem } from "../../base/disk/file-system.ts";
+import { readSmallFile, writeSmallFile } from "../../base/disk/whole-files.ts";
 import { StartupError } from "../../base/errors.ts";
 import { FEED_FORMAT } from "../../base/record/formats.ts";
 import type { SlotHash } from "../../base/slots/slot.ts";
@@ -67,13 +68,8 @@ export class ImportMarker {
     if (this.isImported) this.#remove(IMPORTED_FILE);
     if (this.#has(EXPORTED_FILE)) this.#remove(EXPORTED_FILE);
     const { directoryId } = openIdentity(fileSystem, this.#directory, random, slotHash);
-    const file = fileSystem.open(this.#path(IMPORTING_FILE), "create");
-    try {
-      file.write(Buffer.from(`${JSON.stringify({ directoryId, source })}\n`), 0);
-      file.sync();
-    } finally {
-      file.close();
-    }
+    const text = `${JSON.stringify({ directoryId, source })}\n`;
+    writeSmallFile(fileSystem, this.#path(IMPORTING_FILE), text, "synced");
     fileSystem.syncDirectory(this.#directory);
     raiseFormat(fileSystem, this.#directory, FEED_FORMAT);
   }
@@ -119,13 +115,7 @@ export class ImportMarker {
   }
 
   #startOf(name: string, bytesMax: number): Buffer {
-    const file = this.#fileSystem.open(this.#path(name), "read");
-    try {
-      const start = Buffer.alloc(bytesMax);
-      return start.subarray(0, file.read(start, 0));
-    } finally {
-      file.close();
-    }
+    return readSmallFile(this.#fileSystem, this.#path(name), bytesMax);
   }
 
   #storeFiles(): string[] {

@@ -8,7 +8,8 @@
  * The names are taken within one turn. A file that cannot be linked is opened then, and copied afterwards. Nothing is synced.
  */
 
-import { type File, type FileSystem, readSmallFile } from "../../base/disk/file-system.ts";
+import type { File, FileSystem } from "../../base/disk/file-system.ts";
+import { readSmallFile, writeSmallFile } from "../../base/disk/whole-files.ts";
 import { CorruptionError } from "../../base/errors.ts";
 import { CURRENT, encodeManifestRecord } from "../../lsm/manifest/manifest.ts";
 import { snapshotEdit } from "../../lsm/manifest/version-edit.ts";
@@ -75,7 +76,7 @@ export async function writeSnapshot(
     for (const folder of ["wal", "tables"]) fileSystem.makeDirectory(`${to}/${folder}`);
     for (const file of files) {
       const [source, path] = [`${from}/${file.name}`, `${to}/${file.name}`];
-      if ("content" in file) writeWhole(fileSystem, path, file.content);
+      if ("content" in file) writeSmallFile(fileSystem, path, file.content, "unsynced");
       else if (!file.isFinal || !effects.tryLink(source, path))
         copies.push({ source: fileSystem.open(source, "read"), path, bytes: file.bytes });
     }
@@ -88,15 +89,6 @@ export async function writeSnapshot(
     }
   } finally {
     for (const { source } of copies) source.close();
-  }
-}
-
-function writeWhole(fileSystem: FileSystem, path: string, content: Uint8Array): void {
-  const file = fileSystem.open(path, "create");
-  try {
-    file.write(content, 0);
-  } finally {
-    file.close();
   }
 }
 

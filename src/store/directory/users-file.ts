@@ -13,7 +13,8 @@
  */
 import { z } from "zod";
 import { xxh64 } from "../../base/bytes/checksum.ts";
-import { type FileSystem, readSmallFile } from "../../base/disk/file-system.ts";
+import type { FileSystem } from "../../base/disk/file-system.ts";
+import { readSmallFile, replaceSmallFile } from "../../base/disk/whole-files.ts";
 import { CorruptionError } from "../../base/errors.ts";
 
 export const USERS_FILE = "USERS";
@@ -84,15 +85,7 @@ export function writeUsersFile(
   const origin = version === undefined ? clusterId : `${clusterId}/${version}`;
   const checksum = checksumOf(origin, users);
   const text = JSON.stringify({ format: FORMAT, clusterId: origin, users, checksum });
-  const file = fileSystem.open(`${path}.new`, "create");
-  try {
-    file.write(Buffer.from(`${text}\n`), 0);
-    file.sync();
-  } finally {
-    file.close();
-  }
-  fileSystem.rename(`${path}.new`, path);
-  fileSystem.syncDirectory(directory);
+  replaceSmallFile(fileSystem, path, `${text}\n`);
 }
 
 function checksumOf(clusterId: string, users: readonly (readonly string[])[]): string {

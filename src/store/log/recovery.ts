@@ -19,6 +19,7 @@
  */
 
 import type { FileSystem } from "../../base/disk/file-system.ts";
+import { measureFile } from "../../base/disk/whole-files.ts";
 import { CorruptionError } from "../../base/errors.ts";
 import type { HashSeed } from "../../base/record/order-hash.ts";
 import { findMalformed } from "../../base/record/record-form.ts";
@@ -29,6 +30,7 @@ import {
   frameChecksumAt,
   frameLengthAt,
   framePreviousAt,
+  newViews,
   PoisonedFrameError,
   readFrame,
   readSegmentHeader,
@@ -48,7 +50,6 @@ import {
   callsDurable,
   isZeroed,
   leftOverCount,
-  newViews,
   readSegmentFile,
   type SegmentFile,
 } from "./segment-file.ts";
@@ -102,12 +103,9 @@ export function logBytes(fileSystem: FileSystem, directory: string): number {
 }
 
 export function logSizes(fileSystem: FileSystem, directory: string): number[] {
-  return logFiles(fileSystem, directory).map((name) => {
-    const file = fileSystem.open(`${directory}/${name}`, "read");
-    const size = file.size();
-    file.close();
-    return size;
-  });
+  return logFiles(fileSystem, directory).map((name) =>
+    measureFile(fileSystem, `${directory}/${name}`),
+  );
 }
 
 function logFiles(fileSystem: FileSystem, directory: string): string[] {
@@ -183,10 +181,7 @@ class Recovery {
   }
 
   #sizeOf(name: string): number {
-    const file = this.#effects.fileSystem.open(`${this.#effects.directory}/${name}`, "read");
-    const size = file.size();
-    file.close();
-    return size;
+    return measureFile(this.#effects.fileSystem, `${this.#effects.directory}/${name}`);
   }
 
   /** Index that the next frame must have; undefined before the first segment. */

@@ -32,16 +32,6 @@ export interface SegmentFile<T extends ArenaViews = ArenaViews> {
   readonly header: SegmentHeader | undefined;
 }
 
-/** Memory that is not shared, since shared memory is freed late. */
-export function newViews(bytes: number): ArenaViews {
-  const buffer = new ArrayBuffer(bytes);
-  return {
-    bytes: Buffer.from(buffer),
-    words: new Int32Array(buffer),
-    words64: new BigUint64Array(buffer),
-  };
-}
-
 /** Reads the whole file `name` into memory that `newArena` gives. */
 export function readSegmentFile<T extends ArenaViews>(
   fileSystem: FileSystem,

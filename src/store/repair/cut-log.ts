@@ -24,9 +24,9 @@ import {
   recordBytes,
 } from "../../base/record/record.ts";
 import { hashInSpace, spaceOfSlot } from "../../base/slots/database.ts";
-import { FRAME_HEADER_BYTES, framePreviousAt, sealFrame } from "../../wal/frame.ts";
+import { FRAME_HEADER_BYTES, framePreviousAt, newViews, sealFrame } from "../../wal/frame.ts";
 import { removeLogMarks } from "../../wal/log-marks.ts";
-import { CUT_DIRECTORY, newViews, readSegmentFile } from "../log/segment-file.ts";
+import { CUT_DIRECTORY, readSegmentFile } from "../log/segment-file.ts";
 import { type CutPlan, fillerSlotOf } from "./plan-cut.ts";
 
 const DELETION_BYTES = recordBytes(0, 0, 0, RANGE_VALUE_BYTES);

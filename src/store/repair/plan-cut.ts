@@ -25,19 +25,14 @@ import {
   frameChecksumAt,
   frameLengthAt,
   framePreviousAt,
+  newViews,
   readFrame,
   SEGMENT_HEADER_BYTES,
 } from "../../wal/frame.ts";
 import { segmentNumberOf } from "../../wal/segment.ts";
 import { INSTALLATION } from "../directory/checkpoint-staging.ts";
 import { readIdentity } from "../directory/identity.ts";
-import {
-  isZeroed,
-  leftOverCount,
-  newViews,
-  readSegmentFile,
-  type SegmentFile,
-} from "../log/segment-file.ts";
+import { isZeroed, leftOverCount, readSegmentFile, type SegmentFile } from "../log/segment-file.ts";
 
 /** What a repair reads of a directory before its log. */
 export interface RepairedDirectory {

@@ -6,7 +6,8 @@
  *
  *     <id of the current table> <offset in it> <highest id of the round> <end of the last round, in Unix seconds>\n
  */
-import { readSmallFile } from "../../base/disk/file-system.ts";
+
+import { readSmallFile, writeSmallFile } from "../../base/disk/whole-files.ts";
 import { DiskError } from "../../base/errors.ts";
 import type { TableMeta } from "../../lsm/manifest/version-edit.ts";
 import type { StoreParts } from "../store-parts.ts";
@@ -93,14 +94,8 @@ export class Scrub {
   #save(): void {
     this.#savedAt = this.#seconds;
     const place = [this.#tableId, this.#offset, this.#lastId, this.lastRoundTime];
-    ifDiskAllows(() => {
-      const file = this.#parts.options.fileSystem.open(this.#path, "create");
-      try {
-        file.write(Buffer.from(`${place.join(" ")}\n`), 0);
-      } finally {
-        file.close();
-      }
-    });
+    const { fileSystem } = this.#parts.options;
+    ifDiskAllows(() => writeSmallFile(fileSystem, this.#path, `${place.join(" ")}\n`, "unsynced"));
   }
 }
 

@@ -4,11 +4,11 @@
  *
  * An epoch and an index name a frame. After a TAKEOVER the frames of a set are a tree, and each of its branches is one log.
  */
-import { newViews } from "../../../src/store/directory/checkpoint.ts";
 import {
   FRAME_HEADER_BYTES,
   frameChecksumAt,
   framePreviousAt,
+  newViews,
   readFrame,
 } from "../../../src/wal/frame.ts";
 import { partsOf } from "../../support/store-parts.ts";

@@ -1,6 +1,6 @@
 /** A store by itself with a damaged table: it keeps running, knows its health, and destroys nothing. */
 import { expect, test } from "bun:test";
-import { readSmallFile } from "../../../src/base/disk/file-system.ts";
+import { readSmallFile } from "../../../src/base/disk/whole-files.ts";
 import { CorruptionError } from "../../../src/base/errors.ts";
 import { decodeFooter, FOOTER_BYTES } from "../../../src/lsm/table/table-format.ts";
 import { tablePath } from "../../../src/lsm/table/table-writer.ts";

@@ -1,0 +1,56 @@
+/** Reads, writes and measures files in one call. */
+import { dirname } from "node:path";
+import type { FileSystem } from "./file-system.ts";
+
+/** Returns the whole of a small file, or its first `bytesMax`. */
+export function readSmallFile(
+  fileSystem: FileSystem,
+  path: string,
+  bytesMax = Number.POSITIVE_INFINITY,
+): Buffer {
+  const file = fileSystem.open(path, "read");
+  try {
+    const bytes = Buffer.alloc(Math.min(file.size(), bytesMax));
+    file.read(bytes, 0);
+    return bytes;
+  } finally {
+    file.close();
+  }
+}
+
+/** Creates or overwrites a file. Its name is durable only after a sync of its directory. */
+export function writeSmallFile(
+  fileSystem: FileSystem,
+  path: string,
+  content: string | Uint8Array,
+  durability: "synced" | "unsynced",
+): void {
+  const file = fileSystem.open(path, "create");
+  try {
+    file.write(typeof content === "string" ? Buffer.from(content) : content, 0);
+    if (durability === "synced") file.sync();
+  } finally {
+    file.close();
+  }
+}
+
+/** Writes a file durably. A crash leaves its old content or the new one. */
+export function replaceSmallFile(fileSystem: FileSystem, path: string, text: string): void {
+  writeSmallFile(fileSystem, `${path}.new`, text, "synced");
+  fileSystem.rename(`${path}.new`, path);
+  fileSystem.syncDirectory(dirname(path));
+}
+
+export function measureFile(fileSystem: FileSystem, path: string): number {
+  const file = fileSystem.open(path, "read");
+  const bytes = file.size();
+  file.close();
+  return bytes;
+}
+
+/** REQUIRES: the folder has only files. */
+export function measureFolder(fileSystem: FileSystem, folder: string): number {
+  let bytes = 0;
+  for (const name of fileSystem.list(folder)) bytes += measureFile(fileSystem, `${folder}/${name}`);
+  return bytes;
+}
