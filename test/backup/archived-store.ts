@@ -21,6 +21,7 @@ import { memoryStoreOptions } from "../store/memory-store.ts";
 import { type HeldObject, MemoryObjects } from "../support/memory-objects.ts";
 import { SimulatedClock } from "../support/simulated-clock.ts";
 import { type DiskImage, TracedFileSystem } from "../support/traced-file-system.ts";
+import { xxhash } from "../support/xxhash.ts";
 
 export const KIB = 1024;
 export const START_MS = 1_700_000_000_000;
@@ -121,6 +122,7 @@ export class ArchivedStore {
     this.objects.isAway = options.isAway ?? false;
     const settings = () => this.settings;
     const sender = new Sender({
+      xxhash,
       objects: this.objects,
       secret: options.secret,
       random: secretBytes,

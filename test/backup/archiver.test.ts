@@ -1,9 +1,6 @@
 import { describe, expect, test } from "bun:test";
 import { ObjectStoreError } from "../../src/backup/objects/object-store.ts";
 import { flushesOf } from "../../src/backup/repository/catalog.ts";
-import { xxh64 } from "../../src/base/bytes/checksum.ts";
-import { RunningChecksum } from "../../src/base/bytes/running-checksum.ts";
-import { secretBytes } from "../../src/base/bytes/secret-bytes.ts";
 import { StartupError } from "../../src/base/errors.ts";
 import { CrashStates } from "../support/crash-states.ts";
 import { ArchivedStore, KIB, SET } from "./archived-store.ts";
@@ -748,17 +745,4 @@ describe("a base", () => {
 
 test("a loss of power or a kill leaves the last backup good, and no wrong chain", async () => {
   expect((await cutPower("everysec", 7, 131)).cuts).toBeGreaterThan(2);
-});
-
-test("RunningChecksum equals XXH64", () => {
-  for (const length of [32, 40, 56, 4096 + 24]) {
-    const { buffer } = new Uint8Array(secretBytes(length));
-    const stripes = length - (length % 32);
-    const checksum = new RunningChecksum();
-    checksum.add(new Int32Array(buffer, 0, 8));
-    checksum.add(new Int32Array(buffer, 32, (stripes - 32) / 4));
-    expect(checksum.finish(new BigUint64Array(buffer, stripes))).toBe(
-      xxh64(new Uint8Array(buffer)),
-    );
-  }
 });

@@ -3,6 +3,7 @@ import { LongFrame } from "../../src/backup/archiver/long-frame.ts";
 import { writeChecksum } from "../../src/base/bytes/checksum.ts";
 import { newViews } from "../../src/wal/frame.ts";
 import { MemoryFileSystem } from "../support/memory-file-system.ts";
+import { xxhash } from "../support/xxhash.ts";
 
 test.each([
   [64, 32],
@@ -16,7 +17,7 @@ test.each([
   const file = new MemoryFileSystem().open("/log", "create");
   file.write(bytes, 0);
   const frame = new LongFrame(file, { offset: 0, bytes: bytes.length }, newViews(bufferBytes));
-  expect(frame.hasItsChecksum()).toBe(true);
+  expect(frame.hasItsChecksum(xxhash)).toBe(true);
   file.write(Uint8Array.of(0), bytes.length - 1);
-  expect(frame.hasItsChecksum()).toBe(false);
+  expect(frame.hasItsChecksum(xxhash)).toBe(false);
 });

@@ -18,6 +18,7 @@ import { SimRandom } from "../sim/random.ts";
 import { MemoryObjects } from "../support/memory-objects.ts";
 import { encodeRequest, nextValue, RawConnection } from "../support/raw-connection.ts";
 import { type DiskImage, TracedFileSystem } from "../support/traced-file-system.ts";
+import { xxhash } from "../support/xxhash.ts";
 import { seededBytes } from "./archive-fixture.ts";
 
 export const SEED = Number(process.env["DKV_MODEL_SEED"] ?? 1);
@@ -81,7 +82,7 @@ export class RestoreScene {
     this.archiver = new Archiver({
       clock,
       logger: parts.logger,
-      sender: new Sender({ ...files, objects: this.objects, random: seededBytes(SEED) }),
+      sender: new Sender({ ...files, xxhash, objects: this.objects, random: seededBytes(SEED) }),
       // Only the test begins a round or a base.
       baseLogBytesMin: Infinity,
       settings: () => ({ intervalMs: 1e9, keepMs: Infinity, logBytesMax: 1e9, bytesPerSecond: 0 }),

@@ -4,6 +4,7 @@
  * Why not a lower priority: the threads of the runtime's pool inherit it if this thread needs them first, and they also sync the log.
  */
 
+import loadXxhash, { type XXHashAPI } from "xxhash-wasm";
 import { secretBytes } from "../../base/bytes/secret-bytes.ts";
 import { SystemClock, type Timer } from "../../base/clock.ts";
 import { DiskFileSystem } from "../../base/disk/file-system.ts";
@@ -19,6 +20,8 @@ const REST_MS = 2000;
 
 const clock = new SystemClock();
 const memory = new SystemProcessMemory();
+/** Not awaited here: a Worker loses the messages that come before it has a handler. */
+const loading = loadXxhash();
 let sender: Sender | undefined;
 let pieceBytes = 0;
 let resting: Timer | undefined;
@@ -27,7 +30,7 @@ function answer(message: SenderAnswer): void {
   self.postMessage(message);
 }
 
-function start({ objects, ...setup }: BackupWorkerSetup): Sender {
+function start({ objects, ...setup }: BackupWorkerSetup, xxhash: XXHashAPI): Sender {
   const warn = (text: string) => answer({ kind: "warning", text });
   const random = () => secretBytes(4).readUInt32LE() / 2 ** 32;
   return new Sender({
@@ -36,6 +39,7 @@ function start({ objects, ...setup }: BackupWorkerSetup): Sender {
     random: secretBytes,
     fileSystem: new DiskFileSystem(),
     tryLink,
+    xxhash,
     get pieceBytes() {
       return pieceBytes;
     },
@@ -58,8 +62,9 @@ async function run({ id, method, values }: SenderCall): Promise<void> {
   }
 }
 
-self.onmessage = (event: MessageEvent<BackupWorkerSetup | SenderCall>) => {
+self.onmessage = async (event: MessageEvent<BackupWorkerSetup | SenderCall>) => {
+  const xxhash = await loading;
   pieceBytes = event.data.pieceBytes;
   if ("method" in event.data) void run(event.data);
-  else sender = start(event.data);
+  else sender = start(event.data, xxhash);
 };

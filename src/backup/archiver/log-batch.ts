@@ -1,4 +1,5 @@
 /** Reads the next frames for a log object from the log's files, and checks that they continue the archive. */
+import type { XXHashAPI } from "xxhash-wasm";
 import type { File, FileSystem } from "../../base/disk/file-system.ts";
 import { type ChainLink, type LogPlace, linkOf } from "../../store/directory/archive-access.ts";
 import {
@@ -27,11 +28,13 @@ export interface LogBatch {
 
 export class LogBatchReader {
   readonly #fileSystem: FileSystem;
+  readonly #xxhash: XXHashAPI;
   readonly #buffer: ArenaViews;
   readonly #headers = newViews(MARK_BYTES + FRAME_HEADER_BYTES);
 
-  constructor(fileSystem: FileSystem, bytes: number) {
+  constructor(fileSystem: FileSystem, xxhash: XXHashAPI, bytes: number) {
     this.#fileSystem = fileSystem;
+    this.#xxhash = xxhash;
     this.#buffer = newViews(bytes);
   }
 
@@ -75,7 +78,7 @@ export class LogBatchReader {
       if (found.bytes <= this.#buffer.bytes.length || found.offset + found.bytes > place.end)
         return undefined;
       const frame = new LongFrame(file, found, this.#buffer);
-      if (follows(after, frame.header, 0) && frame.hasItsChecksum())
+      if (follows(after, frame.header, 0) && frame.hasItsChecksum(this.#xxhash))
         batch = { frames: frame, end: linkOf(frame.header, 0) };
       return batch;
     } finally {

@@ -3,7 +3,7 @@
  * whole. It passes through the buffer three times: for its checksum, for its flushes and moves, and to be sent in parts.
  */
 
-import { RunningChecksum, STRIPE_BYTES } from "../../base/bytes/running-checksum.ts";
+import type { XXHashAPI } from "xxhash-wasm";
 import type { File } from "../../base/disk/file-system.ts";
 import { CorruptionError } from "../../base/errors.ts";
 import {
@@ -25,6 +25,8 @@ import { type KnownSpaces, type LogSummary, summarizeLog } from "../repository/f
 
 /** A frame's checksum covers its bytes from here on. */
 const COVERED_FROM = 16;
+/** xxhash-wasm copies its input into a memory that never shrinks. */
+const HASHED_BYTES_MAX = 256 * 1024;
 
 export class LongFrame {
   readonly header = newViews(FRAME_HEADER_BYTES);
@@ -33,7 +35,7 @@ export class LongFrame {
   readonly #offset: number;
   readonly #buffer: ArenaViews;
 
-  /** Takes over the file. REQUIRES: the buffer's length is a multiple of STRIPE_BYTES. */
+  /** Takes over the file. */
   constructor(
     file: File,
     { offset, bytes }: { offset: number; bytes: number },
@@ -46,14 +48,14 @@ export class LongFrame {
     this.#fill(this.header.bytes, 0);
   }
 
-  hasItsChecksum(): boolean {
-    const { bytes, words, words64 } = this.#buffer;
-    const checksum = new RunningChecksum();
-    const stripesEnd = this.bytes - ((this.bytes - COVERED_FROM) % STRIPE_BYTES);
-    for (let at = COVERED_FROM; at < stripesEnd; at += bytes.length)
-      checksum.add(words.subarray(0, this.read(at, stripesEnd).length / 4));
-    const rest = words64.subarray(0, this.read(stripesEnd, this.bytes).length / 8);
-    return checksum.finish(rest) === frameChecksumAt(this.header, 0);
+  hasItsChecksum(xxhash: XXHashAPI): boolean {
+    const checksum = xxhash.create64();
+    for (let at = COVERED_FROM; at < this.bytes; ) {
+      const piece = this.read(at, Math.min(this.bytes, at + HASHED_BYTES_MAX));
+      checksum.update(piece);
+      at += piece.length;
+    }
+    return checksum.digest() === frameChecksumAt(this.header, 0);
   }
 
   /** Summarizes a short frame that has only the records of which a summary tells. REQUIRES: hasItsChecksum(). */

@@ -4,6 +4,7 @@
  * A server runs it in a Worker (worker-sender.ts), so all arguments and results are plain values. Tests and the simulator call it
  * directly. It has two buffers, one for the log and one for a base, and the two may be sent at the same time.
  */
+import type { XXHashAPI } from "xxhash-wasm";
 import type { SlotRange } from "../../base/slots/slot-ranges.ts";
 import { type ChainLink, removeTableLinks } from "../../store/directory/archive-access.ts";
 import type { CheckpointFile } from "../../store/directory/checkpoint.ts";
@@ -28,6 +29,8 @@ import { LogBatchReader, type WantedFrames } from "./log-batch.ts";
 import { LongFrame } from "./long-frame.ts";
 
 export interface SenderOptions extends RepositoryOptions, TableFiles {
+  /** For the checksum of a long frame. The runtime's XXH64 needs all bytes at once. */
+  readonly xxhash: XXHashAPI;
   /** The size of a log object and of a table's piece, before compression. A power of two. Read for each log object and each base. */
   readonly pieceBytes?: number;
   /** Called after each piece. Its compressed and encrypted copies are garbage then. */
@@ -176,7 +179,8 @@ export class Sender {
   async sendFrames(line: LineRef, wanted: WantedFrames, spaces: KnownSpaces): Promise<SentFrames> {
     const repository = await this.#opened();
     if (this.#reader?.bufferBytes !== this.#pieceBytes) this.#reader = undefined;
-    const reader = this.#reader ?? new LogBatchReader(this.#options.fileSystem, this.#pieceBytes);
+    const { fileSystem, xxhash } = this.#options;
+    const reader = this.#reader ?? new LogBatchReader(fileSystem, xxhash, this.#pieceBytes);
     this.#reader = undefined;
     try {
       const { frames, end } = reader.read(wanted);

@@ -16,6 +16,7 @@ import { moveStatesOf } from "../../../src/store/slots/frame-steps.ts";
 import type { Store } from "../../../src/store/store.ts";
 import { SimulatedClock } from "../../support/simulated-clock.ts";
 import { type DiskImage, TracedFileSystem } from "../../support/traced-file-system.ts";
+import { xxhash } from "../../support/xxhash.ts";
 
 export const HISTORY = "h1";
 const KIB = 1024;
@@ -86,7 +87,13 @@ export class ArchivedSet {
     const fileSystem = new TracedFileSystem(image, ignore);
     const place = { fileSystem, directory: "/data" };
     const objects = parts.objectsFor(this);
-    const sender = new Sender({ ...place, objects, random: parts.random, pieceBytes: 64 * KIB });
+    const sender = new Sender({
+      ...place,
+      xxhash,
+      objects,
+      random: parts.random,
+      pieceBytes: 64 * KIB,
+    });
     const settings = () => parts.settings;
     this.#clock = clock;
     this.#disk = fileSystem;

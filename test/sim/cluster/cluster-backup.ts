@@ -12,6 +12,7 @@ import { Sender } from "../../../src/backup/archiver/sender.ts";
 import { readCatalog, type SetCatalog, spanAt } from "../../../src/backup/repository/catalog.ts";
 import { RestoreError } from "../../../src/backup/restore/restore-error.ts";
 import type { Logger } from "../../../src/base/logger.ts";
+import { xxhash } from "../../support/xxhash.ts";
 import type { Fault } from "../faults.ts";
 import type { History } from "../history.ts";
 import type { Life } from "../process.ts";
@@ -68,6 +69,7 @@ export class ClusterBackup {
     const { clock, fileSystem, random } = life;
     const { intervalMs, logBytesMax, keepMs = Infinity } = this.#options.mix;
     const sender = new Sender({
+      xxhash,
       fileSystem,
       directory: DIRECTORY,
       objects: this.#repository.objectsFor(life),
