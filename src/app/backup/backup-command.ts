@@ -14,12 +14,12 @@ import { momentText } from "../../backup/restore/moment-text.ts";
 import { forgetHistory, type PruneResult, pruneHistory } from "../../backup/retention/prune.ts";
 import { DiskError, StartupError } from "../../base/errors.ts";
 import { formatDuration } from "../../base/text/duration.ts";
-import { bytesText } from "../../base/text/figures.ts";
+import { bytesText, counted } from "../../base/text/figures.ts";
 import { BACKUP } from "../../config/backup-directives.ts";
 import { toVariable } from "../../config/sources.ts";
 import { styleFor } from "../../tools/terminal/text-table.ts";
 import { addRepositoryOptions } from "../shared/backup-options.ts";
-import { counted, historyJson, historyLines, listHistory, problemJson } from "./backup-list.ts";
+import { historyJson, historyLines, listHistory, problemJson } from "./backup-list.ts";
 import { BACKUP_ERRORS, openPlace } from "./backup-moment.ts";
 import {
   type BackupEnvironment,

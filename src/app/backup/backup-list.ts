@@ -14,7 +14,7 @@ import type { Repository } from "../../backup/repository/repository.ts";
 import { mapSideBySide, SETS_AT_ONCE } from "../../backup/repository/side-by-side.ts";
 import { readClusterSpans } from "../../backup/restore/cluster-plan.ts";
 import { momentText } from "../../backup/restore/moment-text.ts";
-import { bytesText, countText, durationText } from "../../base/text/figures.ts";
+import { bytesText, counted, durationText } from "../../base/text/figures.ts";
 import type { Style } from "../../tools/terminal/text-table.ts";
 
 /** The log's clock is always a little ahead of a reading of the system's that was taken before it. */
@@ -226,8 +226,4 @@ function flushText({ clockMs, databases, canUndo }: ListedFlush): string {
 function ageText(ageMs: number): string {
   if (ageMs > -CLOCK_AHEAD_MS_MIN) return `${durationText(Math.max(0, ageMs) / 1000)} ago`;
   return `${durationText(-ageMs / 1000)} ahead of this machine's clock`;
-}
-
-export function counted(count: number, noun: string): string {
-  return `${countText(count)} ${noun}${count === 1 ? "" : "s"}`;
 }

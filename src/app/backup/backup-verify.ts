@@ -25,9 +25,9 @@ import { RestoreError } from "../../backup/restore/restore-error.ts";
 import { checkPoint, restoreSet } from "../../backup/restore/restore-set.ts";
 import { makeScratchDirectory, removeTree } from "../../base/disk/scratch-files.ts";
 import { CorruptionError } from "../../base/errors.ts";
-import { bytesText } from "../../base/text/figures.ts";
+import { bytesText, counted } from "../../base/text/figures.ts";
 import { checkDirectory } from "../../store/check/check-directory.ts";
-import { counted, problemJson } from "./backup-list.ts";
+import { problemJson } from "./backup-list.ts";
 import { garbageCollector } from "./backup-moment.ts";
 import type { BackupFlags, BackupOutcome, BackupRun } from "./backup-run.ts";
 

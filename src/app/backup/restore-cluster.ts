@@ -15,7 +15,7 @@ import { momentText } from "../../backup/restore/moment-text.ts";
 import { RestoreError } from "../../backup/restore/restore-error.ts";
 import { countKeys } from "../../backup/restore/restored-store.ts";
 import { slotCount } from "../../base/slots/slot-ranges.ts";
-import { countText } from "../../base/text/figures.ts";
+import { counted, countText } from "../../base/text/figures.ts";
 import { type Coordinator, DOCUMENT_BYTES_MAX } from "../../cluster/coordination/coordinator.ts";
 import {
   CLUSTER_PATH,
@@ -36,7 +36,6 @@ import { readRestoredSetNote, writeRestoredSetNote } from "../../cluster/formati
 import { setIdOf } from "../../cluster/formation/retired-set.ts";
 import { FRAME_BYTES_MAX } from "../../cluster/member/frame-shipper.ts";
 import { RESTORED_FILE } from "../../store/directory/restore-marker.ts";
-import { counted } from "./backup-list.ts";
 import { restoreCutSet, type SetsRestore } from "./restore-sets.ts";
 
 const ID_BYTES = 20;

@@ -1,5 +1,6 @@
 /** Formats what a repair gives up, and the command line of a repair for other messages. */
 import { SYSTEM_DATABASE } from "../../base/slots/database.ts";
+import { counted } from "../../base/text/figures.ts";
 import { quoteBytes } from "../../resp/reply-text.ts";
 import type { GivenUp, GivenUpKey } from "../../store/repair/given-up.ts";
 import type { CutPlan } from "../../store/repair/plan-cut.ts";
@@ -20,10 +21,6 @@ export function shellWord(text: string): string {
 /** The command that says what a cut at `frame` gives up, ready for a shell. */
 export function repairCommandLine(command: string, directory: string, frame: number): string {
   return `${command} repair ${shellWord(directory)} --cut-at ${frame}`;
-}
-
-function counted(count: number, noun: string): string {
-  return `${count.toLocaleString("en-US")} ${noun}${count === 1 ? "" : "s"}`;
 }
 
 function databaseName(database: number): string {

@@ -16,6 +16,10 @@ export function countText(count: number): string {
   return Math.round(count).toLocaleString("en-US");
 }
 
+export function counted(count: number, one: string, many = `${one}s`): string {
+  return `${countText(count)} ${count === 1 ? one : many}`;
+}
+
 /** 3d 4h, 2h 5m, 1m 7s, 12s. */
 export function durationText(seconds: number): string {
   const parts: [number, string][] = [

@@ -7,7 +7,7 @@ import { formatDouble } from "../../base/text/double.ts";
 import { CATEGORIES } from "../../execution/access/rule-targets.ts";
 import type { SelectorRules } from "../../execution/access/rules.ts";
 import { integerArgument, isWord, NOT_AN_INTEGER } from "../../execution/arguments.ts";
-import { ECHOED_BYTES_MAX, echoed } from "../../execution/dispatch/error-text.ts";
+import { ECHOED_BYTES_MAX, echoed, subcommandError } from "../../execution/dispatch/error-text.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import { COMMANDS, commandOf } from "../../execution/table/command-table.ts";
 import type { ReplyWriter } from "../../resp/reply-writer.ts";
@@ -30,9 +30,7 @@ function list(reply: ReplyWriter, texts: readonly string[]): void {
 /** Throws unless the subcommand has at most one argument. Returns true if it has one. */
 function hasArgument(request: Request): boolean {
   if (request.count <= 3) return request.count === 3;
-  throw new CommandError(
-    `ERR unknown subcommand or wrong number of arguments for '${echoed(request, 1, ECHOED_BYTES_MAX)}'. Try ACL HELP.`,
-  );
+  throw new CommandError(subcommandError(request, "ACL"));
 }
 
 function categories({ request, reply }: CommandContext): void {

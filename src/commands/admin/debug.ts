@@ -1,6 +1,6 @@
 /** DEBUG: only SLEEP and HELP. SLEEP delays the client that sends it, and no other. */
 import { isWord } from "../../execution/arguments.ts";
-import { ECHOED_BYTES_MAX, echoed } from "../../execution/dispatch/error-text.ts";
+import { subcommandError } from "../../execution/dispatch/error-text.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 
 const HELP = [
@@ -37,9 +37,7 @@ function debug(context: CommandContext): void {
     reply.array(HELP.length);
     for (const line of HELP) reply.simple(line);
   } else {
-    reply.error(
-      `ERR unknown subcommand or wrong number of arguments for '${echoed(request, 1, ECHOED_BYTES_MAX)}'. Try DEBUG HELP.`,
-    );
+    reply.error(subcommandError(request, "DEBUG"));
   }
 }
 

@@ -1,15 +1,13 @@
 /** SLOWLOG (https://redis.io/docs/latest/commands/slowlog-get/). The entries are in slow-log.ts. */
 import { integerArgument } from "../../execution/arguments.ts";
-import { ECHOED_BYTES_MAX, echoed } from "../../execution/dispatch/error-text.ts";
+import { subcommandError } from "../../execution/dispatch/error-text.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 
 const COUNT_DEFAULT = 10;
 
 function get({ server, request, reply }: CommandContext): void {
   if (request.count > 3) {
-    reply.error(
-      `ERR unknown subcommand or wrong number of arguments for '${echoed(request, 1, ECHOED_BYTES_MAX)}'. Try SLOWLOG HELP.`,
-    );
+    reply.error(subcommandError(request, "SLOWLOG"));
     return;
   }
   const count = request.count === 3 ? integerArgument(request, 2) : COUNT_DEFAULT;

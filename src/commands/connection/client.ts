@@ -10,7 +10,7 @@ import {
   SYNTAX_ERROR,
 } from "../../execution/arguments.ts";
 import type { Client } from "../../execution/client.ts";
-import { ECHOED_BYTES_MAX, echoed } from "../../execution/dispatch/error-text.ts";
+import { echoed, subcommandError } from "../../execution/dispatch/error-text.ts";
 import type { CommandContext, Handler, Handlers } from "../../execution/handler.ts";
 import { bulkOf } from "../../resp/reply-splitter.ts";
 import { askOtherNodes, countAtOtherNodes } from "./all-clients.ts";
@@ -87,16 +87,10 @@ function list(context: CommandContext): void {
   }
 }
 
-function wrongSubcommand({ request, reply }: CommandContext): void {
-  reply.error(
-    `ERR unknown subcommand or wrong number of arguments for '${echoed(request, 1, ECHOED_BYTES_MAX)}'. Try CLIENT HELP.`,
-  );
-}
-
 function pause(context: CommandContext): void {
   const { server, request, reply } = context;
   if (request.count > 4) {
-    wrongSubcommand(context);
+    reply.error(subcommandError(request, "CLIENT"));
     return;
   }
   const isWriteOnly = request.count === 4 && isWord(request, 3, "write");
@@ -167,7 +161,7 @@ function toggle(field: "isNoEvict" | "isNoTouch"): Handler {
 function unblock(context: CommandContext): void {
   const { server, request, reply } = context;
   if (request.count > 4) {
-    wrongSubcommand(context);
+    reply.error(subcommandError(request, "CLIENT"));
     return;
   }
   const isError = request.count === 4 && isWord(request, 3, "error");

@@ -2,7 +2,7 @@
 
 import { CommandError } from "../../base/reply-errors.ts";
 import { Glob } from "../../base/text/glob.ts";
-import { ECHOED_BYTES_MAX, echoed } from "../../execution/dispatch/error-text.ts";
+import { subcommandError } from "../../execution/dispatch/error-text.ts";
 import type { CommandContext, Handler, Handlers } from "../../execution/handler.ts";
 import { type BrokerPeers, PUBLISHED_BYTES_MAX } from "../../execution/pubsub/broker.ts";
 import type { ChannelKind, TopicKind } from "../../execution/pubsub/topics.ts";
@@ -141,10 +141,7 @@ function channels(kind: ChannelKind): Handler {
   return (context) => {
     const { request, reply } = context;
     if (request.count > 3) {
-      const word = echoed(request, 1, ECHOED_BYTES_MAX);
-      reply.error(
-        `ERR unknown subcommand or wrong number of arguments for '${word}'. Try PUBSUB HELP.`,
-      );
+      reply.error(subcommandError(request, "PUBSUB"));
       return;
     }
     const glob = request.count === 3 ? new Glob(request.pieces(2)[0]!) : undefined;

@@ -9,7 +9,7 @@ import { z } from "zod";
 import { CommandError } from "../../base/reply-errors.ts";
 import { matchesGlob } from "../../base/text/glob.ts";
 import { isWord } from "../../execution/arguments.ts";
-import { echoed } from "../../execution/dispatch/error-text.ts";
+import { echoed, subcommandError } from "../../execution/dispatch/error-text.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import { SCRIPT_FLAG_NAMES } from "../../execution/lua/script.ts";
 import {
@@ -49,9 +49,7 @@ function librariesOf({ server, store }: CommandContext): LibraryVersion[] {
 }
 
 function wrongCount(request: Request): CommandError {
-  return new CommandError(
-    `ERR unknown subcommand or wrong number of arguments for '${echoed(request, 1)}'. Try FUNCTION HELP.`,
-  );
+  return new CommandError(subcommandError(request, "FUNCTION"));
 }
 
 function load(context: CommandContext): void {

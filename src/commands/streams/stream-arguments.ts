@@ -14,7 +14,7 @@ import {
   NOT_AN_INTEGER,
   SYNTAX_ERROR,
 } from "../../execution/arguments.ts";
-import { echoed } from "../../execution/dispatch/error-text.ts";
+import { echoed, subcommandError } from "../../execution/dispatch/error-text.ts";
 import type { CommandContext } from "../../execution/handler.ts";
 import type { Request } from "../../resp/request.ts";
 import type { ConsumerGroup, StreamConsumer } from "../../store/types/streams/groups.ts";
@@ -214,6 +214,4 @@ export const subcommandGroup = ({ group }: Stream, request: Request): ConsumerGr
 };
 
 export const badSubcommand = (request: Request, container: string): CommandError =>
-  new CommandError(
-    `ERR unknown subcommand or wrong number of arguments for ${quoted(request, 1)}. Try ${container} HELP.`,
-  );
+  new CommandError(subcommandError(request, container));

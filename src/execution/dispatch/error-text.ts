@@ -39,3 +39,8 @@ export function unknownSubcommand(client: Pick<Client, "request">): string {
   const name = echoed(client.request, 0, ECHOED_BYTES_MAX).toUpperCase();
   return `ERR unknown subcommand '${echoed(client.request, 1, ECHOED_BYTES_MAX)}'. Try ${name} HELP.`;
 }
+
+/** The error for a subcommand of `container` that has wrong arguments. */
+export function subcommandError(request: Request, container: string): string {
+  return `ERR unknown subcommand or wrong number of arguments for '${echoed(request, 1, ECHOED_BYTES_MAX)}'. Try ${container} HELP.`;
+}

@@ -1,12 +1,8 @@
 /** The text with which `import` ends: what came in, what was left out, and what stops an import. */
 
-import { countText, durationText } from "../../base/text/figures.ts";
+import { counted, countText, durationText } from "../../base/text/figures.ts";
 import type { ObstacleTally } from "../../rdb/obstacles.ts";
 import type { ImportRequest } from "./import-request.ts";
-
-function counted(count: number, one: string, many = `${one}s`): string {
-  return `${countText(count)} ${count === 1 ? one : many}`;
-}
 
 function tallyLines({ kind, isSkipped, count, examples }: ObstacleTally): string[] {
   const head = `${isSkipped ? "Skipped" : "Stops the import"}: ${kind} (${countText(count)})`;
