@@ -16,7 +16,7 @@ import { collectionCommands } from "../model/collections-commands.ts";
 import { nextCommands, OPERATIONS } from "../model/stream-operations.ts";
 import { SimRandom } from "../sim/random.ts";
 import { MemoryObjects } from "../support/memory-objects.ts";
-import { encodeRequest, nextValue, RawConnection } from "../support/raw-connection.ts";
+import { askEach, RawConnection } from "../support/raw-connection.ts";
 import { type DiskImage, TracedFileSystem } from "../support/traced-file-system.ts";
 import { xxhash } from "../support/xxhash.ts";
 import { seededBytes } from "./archive-fixture.ts";
@@ -51,13 +51,6 @@ export function* randomLoad(seed: number, expiryMs: () => number): Generator<str
     else if (kind < 6) yield nextCommands(OPERATIONS);
     else yield [random.pick(others)()];
   }
-}
-
-export async function sendAll(connection: RawConnection, commands: readonly (readonly string[])[]) {
-  connection.send(Buffer.concat(commands.map(encodeRequest)));
-  const replies = [];
-  for (const _ of commands) replies.push(await nextValue(connection));
-  return replies;
 }
 
 export interface Moment {
@@ -110,7 +103,7 @@ export class RestoreScene {
   async step(commands: readonly (readonly string[])[]): Promise<Moment> {
     const { clock } = this.node;
     clock.nowMs += 1000;
-    await sendAll(this.#connection, commands);
+    await askEach(this.#connection, commands);
     const moment = { ms: clock.nowMs, contents: await contentsOf(this.#connection) };
     this.moments.push(moment);
     return moment;

@@ -8,8 +8,8 @@ import { SimRandom } from "../sim/random.ts";
 import { until } from "../support/dkv-cluster.ts";
 import { DKV } from "../support/dkv-program.ts";
 import { runDkv } from "../support/managed-dkv.ts";
-import { RawConnection } from "../support/raw-connection.ts";
-import { randomLoad, SEED, sendAll } from "./restore-scene.ts";
+import { askEach, RawConnection } from "../support/raw-connection.ts";
+import { randomLoad, SEED } from "./restore-scene.ts";
 
 const TEST_MS_MAX = 900_000;
 /** Redis pops other members than dkv. */
@@ -67,7 +67,7 @@ test.skipIf(!HAS_REDIS)(
     const send = async (commands: readonly (readonly string[])[]) => {
       for (const { port } of [server, redis]) {
         const connection = await RawConnection.open(port);
-        await sendAll(connection, commands).finally(() => connection.close());
+        await askEach(connection, commands).finally(() => connection.close());
       }
     };
     const restore = async (name: string, expected: Contents, ...wish: string[]) => {
@@ -122,7 +122,7 @@ test(
     const connection = await RawConnection.open(server.port);
     const fill = async (from: number) => {
       for (let at = from; at < from + 400; at++)
-        await sendAll(connection, [
+        await askEach(connection, [
           ["SET", `key${at}`, `${at} `.repeat(20_000)],
           ["RPUSH", "list", `${at}`],
         ]);
@@ -131,7 +131,7 @@ test(
     await run(server.port, "BGSAVE BASE");
     await save(server.port);
     await fill(300);
-    await sendAll(connection, [
+    await askEach(connection, [
       ["MSET", ...[1, 2, 3].flatMap((at) => [`wide${at}`, "w".repeat(900_000 * at)])],
     ]);
     await save(server.port);

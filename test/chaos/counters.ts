@@ -7,12 +7,7 @@
  *                                                                          └─ unknown: either
  */
 import { SimRandom } from "../sim/random.ts";
-import {
-  decodeReply,
-  encodeRequest,
-  RawConnection,
-  type ReplyValue,
-} from "../support/raw-connection.ts";
+import { askEach, RawConnection, type ReplyValue } from "../support/raw-connection.ts";
 
 const THINK_MS_MAX = 30;
 const RETRY_MS = 50;
@@ -151,12 +146,7 @@ export async function exchange(
   connection: RawConnection,
   commands: readonly Command[],
 ): Promise<ReplyValue[]> {
-  connection.send(Buffer.concat(commands.map((words) => encodeRequest(words))));
-  const replies: ReplyValue[] = [];
-  for (const _ of commands) {
-    const reply = await connection.reply();
-    if (reply === undefined) throw new Error("the connection has ended");
-    replies.push(decodeReply(reply, 0)[0]);
-  }
+  const replies = await askEach(connection, commands);
+  if (replies.at(-1) === "(closed)") throw new Error("the connection has ended");
   return replies;
 }

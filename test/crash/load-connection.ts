@@ -2,13 +2,10 @@
  * A client that writes to keys of its own, pipelined, and keeps a history of what it sent: each command, or each
  * EXEC, is a unit; the first `acknowledged` of them have been answered. Every answer must be the expected one.
  */
+
+import { ReplySplitter } from "../../src/resp/reply-splitter.ts";
 import type { Random } from "../support/crash-states.ts";
-import {
-  decodeReply,
-  encodeRequest,
-  type ReplyValue,
-  replyEnd,
-} from "../support/raw-connection.ts";
+import { decodeReply, encodeRequest, type ReplyValue } from "../support/raw-connection.ts";
 import { applyUnit, digestOf, type Entry, type Unit } from "./history.ts";
 
 const KEYS = 24;
@@ -48,7 +45,6 @@ export class LoadConnection {
   #repliesLeft = 0;
   #socket: Bun.Socket | undefined;
   #unsent = Buffer.alloc(0);
-  #received = Buffer.alloc(0);
   #serial = 0;
   acknowledged = 0;
   total = 0;
@@ -73,11 +69,15 @@ export class LoadConnection {
   /** Starts the load; it goes on until the connection breaks. */
   async start(port: number): Promise<void> {
     this.isClosed = false;
+    const splitter = new ReplySplitter((reply) => this.#onReply(decodeReply(reply, 0)[0]));
     this.#socket = await Bun.connect({
       hostname: "127.0.0.1",
       port,
       socket: {
-        data: (_socket, chunk) => this.#onData(chunk),
+        data: (_socket, chunk) => {
+          splitter.push(Buffer.from(chunk));
+          this.#fill();
+        },
         drain: () => this.#send(),
         close: () => {
           this.isClosed = true;
@@ -103,20 +103,6 @@ export class LoadConnection {
     this.#expected = [];
     this.#repliesLeft = 0;
     this.#unsent = Buffer.alloc(0);
-    this.#received = Buffer.alloc(0);
-  }
-
-  #onData(chunk: Uint8Array): void {
-    this.#received = Buffer.concat([this.#received, chunk]);
-    let at = 0;
-    for (;;) {
-      const end = at < this.#received.length ? replyEnd(this.#received, at) : -1;
-      if (end < 0) break;
-      this.#onReply(decodeReply(this.#received, at)[0]);
-      at = end;
-    }
-    this.#received = this.#received.subarray(at);
-    this.#fill();
   }
 
   #onReply(reply: ReplyValue): void {

@@ -1,8 +1,7 @@
 /** Sends the commands of JSON models to a server, and compares the replies. DKV_MODEL_SEED: the seed. */
 import { expect } from "bun:test";
-import { askEach } from "../commands/generated/sample-values.ts";
 import { SimRandom } from "../sim/random.ts";
-import { RawConnection } from "../support/raw-connection.ts";
+import { askEach, RawConnection } from "../support/raw-connection.ts";
 import { type Exchange, JsonModel } from "./json-model.ts";
 import type { Subject } from "./subject.ts";
 

@@ -5,12 +5,7 @@
 import { expect } from "bun:test";
 import { SimRandom } from "../sim/random.ts";
 import { until } from "../support/dkv-cluster.ts";
-import {
-  encodeRequest,
-  nextValue,
-  RawConnection,
-  type ReplyValue,
-} from "../support/raw-connection.ts";
+import { askEach, RawConnection, type ReplyValue } from "../support/raw-connection.ts";
 import {
   blobOf,
   KM_PER_DEGREE,
@@ -216,9 +211,7 @@ export class SearchModel {
     const connection = await RawConnection.open(this.#server.port);
     // A node forwards the commands of a client that has named itself.
     const all = [["CLIENT", "SETINFO", "LIB-NAME", "model"], ...commands];
-    connection.send(Buffer.concat(all.map(encodeRequest)));
-    const replies: ReplyValue[] = [];
-    while (replies.length < all.length) replies.push(await nextValue(connection));
+    const replies = await askEach(connection, all);
     connection.close();
     expect(replies.filter((reply) => /^-(ERR internal|MOVED)|^\(closed/.test(`${reply}`))).toEqual(
       [],

@@ -1,9 +1,8 @@
 /** Sends random commands of time series to a server, and compares each reply with that of plain arrays. DKV_MODEL_SEED: the seed. */
 import { expect } from "bun:test";
-import { askEach } from "../commands/generated/sample-values.ts";
 import { SimRandom } from "../sim/random.ts";
 import { until } from "../support/dkv-cluster.ts";
-import { RawConnection, type ReplyValue } from "../support/raw-connection.ts";
+import { askEach, RawConnection, type ReplyValue } from "../support/raw-connection.ts";
 import { differenceOf, SeriesReads } from "./series-reads.ts";
 import { KEY_GROUPS, type SeriesExchange, SeriesWrites } from "./series-writes.ts";
 import type { Subject } from "./subject.ts";

@@ -1,7 +1,7 @@
 /** A client whose link the test controls: how much of its requests has been sent, and whether it reads. */
 import type { Socket, TLSOptions } from "bun";
 import { setSocketBuffers } from "../../bench/memory/load-client.ts";
-import { ReplyScanner } from "../../src/resp/reply-splitter.ts";
+import { ReplySplitter } from "../../src/resp/reply-splitter.ts";
 import { encodeCommand, type Words } from "../../src/resp/request-encoder.ts";
 
 /** Returns a short reply as it is, without its last line end, and a digest of a long one. */
@@ -14,8 +14,7 @@ export const shownBulk = (value: Buffer): string =>
 
 export class PacedClient {
   #socket!: Socket;
-  readonly #scanner = new ReplyScanner();
-  readonly #parts: Buffer[] = [];
+  readonly #splitter = new ReplySplitter((reply) => this.#due.shift()!(shown(reply)));
   readonly #due: ((reply: string) => void)[] = [];
   #unsent = Buffer.alloc(0);
   #sendBytes = Infinity;
@@ -79,10 +78,6 @@ export class PacedClient {
   #onData(chunk: Buffer): void {
     this.#readBytes -= chunk.length;
     if (this.#readBytes <= 0) this.#socket.pause();
-    for (let at = 0, end = 0; at < chunk.length && end >= 0; at = end) {
-      end = this.#scanner.scan(chunk, at, chunk.length);
-      this.#parts.push(chunk.subarray(at, end < 0 ? chunk.length : end));
-      if (end >= 0) this.#due.shift()!(shown(Buffer.concat(this.#parts.splice(0))));
-    }
+    this.#splitter.push(chunk);
   }
 }

@@ -196,6 +196,17 @@ export function askValue(connection: RawConnection, ...words: string[]): Promise
   return nextValue(connection);
 }
 
+/** Sends requests together. Returns a reply for each; "(closed)" once the server has closed the connection. */
+export async function askEach(
+  connection: RawConnection,
+  requests: readonly (readonly string[])[],
+): Promise<ReplyValue[]> {
+  connection.send(Buffer.concat(requests.map(encodeRequest)));
+  const replies: ReplyValue[] = [];
+  for (const _ of requests) replies.push(await nextValue(connection));
+  return replies;
+}
+
 /** The reply as it is encoded, without the line end. */
 export async function askText(connection: RawConnection, ...words: string[]): Promise<string> {
   connection.send(encodeRequest(words));

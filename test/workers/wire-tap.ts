@@ -2,8 +2,8 @@
  * A proxy between one queue's programs and HAProxy. It changes no byte, and records what became of each job on the wire.
  */
 import { connect, createServer, type Server, type Socket } from "node:net";
+import { ReplySplitter } from "../../src/resp/reply-splitter.ts";
 import { freePort } from "../support/ports.ts";
-import { replyEnd } from "../support/raw-connection.ts";
 
 const COMMAND_NAME = /^\*\d+\r\n\$\d+\r\n(\w+)/;
 /** Commands by which the three queues enqueue a job, or put one back. */
@@ -39,14 +39,8 @@ function count(counts: Map<string, number>, message: Buffer, step = 1): void {
 
 /** Calls `onMessage` with each whole request or reply that `socket` receives. */
 function readMessages(socket: Socket, onMessage: (message: Buffer) => void): void {
-  let unread = Buffer.alloc(0);
-  socket.on("data", (chunk: Buffer) => {
-    unread = Buffer.concat([unread, chunk]);
-    for (let end = replyEnd(unread, 0); end > 0; end = replyEnd(unread, 0)) {
-      onMessage(unread.subarray(0, end));
-      unread = unread.subarray(end);
-    }
-  });
+  const splitter = new ReplySplitter(onMessage);
+  socket.on("data", (chunk: Buffer) => splitter.push(chunk));
 }
 
 export class WireTap implements Wire {

@@ -7,11 +7,15 @@ import {
   FLAG_PUBSUB,
 } from "../../../src/execution/table/command-table.ts";
 import { askAll, until } from "../../support/dkv-cluster.ts";
-import { encodeRequest, RawConnection, type ReplyValue } from "../../support/raw-connection.ts";
+import {
+  askEach,
+  encodeRequest,
+  RawConnection,
+  type ReplyValue,
+} from "../../support/raw-connection.ts";
 import { FIRST_KEY, OTHER_KEY, type Word } from "./command-forms.ts";
 import { extremeRequestsOf } from "./extreme-requests.ts";
 import {
-  askEach,
   copiesOf,
   isError,
   SampleValues,

@@ -4,12 +4,11 @@ import { COMMANDS, type CommandSpec } from "../../../src/execution/table/command
 import { askAll } from "../../support/dkv-cluster.ts";
 import { DKV } from "../../support/dkv-program.ts";
 import { FailingServer, INTERNAL_ERROR } from "../../support/failing-server.ts";
-import { RawConnection, type ReplyValue } from "../../support/raw-connection.ts";
+import { askEach, RawConnection, type ReplyValue } from "../../support/raw-connection.ts";
 import { runProgram } from "../../support/tool.ts";
 import { formsOf, OTHER_KEY, type Word } from "./command-forms.ts";
 import { ROUTES, type Route } from "./extreme-run.ts";
 import {
-  askEach,
   copiesOf,
   SampleValues,
   type Size,

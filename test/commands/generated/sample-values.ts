@@ -3,8 +3,14 @@
  * Elements are named m1, m2, …; streams have the group g, whose consumer c has read half of the entries.
  */
 import type { CommandSpec } from "../../../src/execution/table/command-table.ts";
-import type { ReplyValue } from "../../support/raw-connection.ts";
-import { askValue, encodeRequest, nextValue, RawConnection } from "../../support/raw-connection.ts";
+import {
+  askEach,
+  askValue,
+  encodeRequest,
+  nextValue,
+  RawConnection,
+  type ReplyValue,
+} from "../../support/raw-connection.ts";
 import {
   FIRST_KEY,
   LIBRARIES,
@@ -71,17 +77,6 @@ export function typesOf({ aclCategories }: CommandSpec): string[] {
 }
 
 export const sampleKey = (type: string, size: Size): string => `${TAG}sample:${type}:${size}`;
-
-/** Sends requests together. Returns a reply for each; "(closed)" once the server has closed the connection. */
-export async function askEach(
-  connection: RawConnection,
-  requests: readonly Words[],
-): Promise<ReplyValue[]> {
-  connection.send(Buffer.concat(requests.map(encodeRequest)));
-  const replies: ReplyValue[] = [];
-  for (const _ of requests) replies.push(await nextValue(connection));
-  return replies;
-}
 
 export function isError(reply: ReplyValue | undefined): boolean {
   return typeof reply === "string" && /^-[A-Z]+ /.test(reply);

@@ -3,10 +3,10 @@ import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import fc from "fast-check";
 import { TARGETS } from "../../../src/execution/access/rule-targets.ts";
 import { COMMANDS, FLAG_ADMIN, FLAG_BLOCKING } from "../../../src/execution/table/command-table.ts";
-import { askEach, type Words } from "../../commands/generated/sample-values.ts";
+import type { Words } from "../../commands/generated/sample-values.ts";
 import { HAS_REDIS } from "../../model/subject.ts";
 import { DKV } from "../../support/dkv-program.ts";
-import { askValue, RawConnection, type ReplyValue } from "../../support/raw-connection.ts";
+import { askEach, askValue, RawConnection, type ReplyValue } from "../../support/raw-connection.ts";
 import { redisCommand, type ServerProcess, startServer } from "../../support/server-process.ts";
 import { requestsOf, ruleLists, SHARED_CATEGORIES } from "./random-rules.ts";
 

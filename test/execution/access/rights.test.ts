@@ -5,10 +5,15 @@ import {
   FLAG_NO_AUTH,
   FLAG_NO_MULTI,
 } from "../../../src/execution/table/command-table.ts";
-import { askEach } from "../../commands/generated/sample-values.ts";
 import { HttpServer } from "../../http/http-server.ts";
 import { until } from "../../support/dkv-cluster.ts";
-import { askValue, encodeRequest, nextValue, RawConnection } from "../../support/raw-connection.ts";
+import {
+  askEach,
+  askValue,
+  encodeRequest,
+  nextValue,
+  RawConnection,
+} from "../../support/raw-connection.ts";
 import { requestsOf } from "./random-rules.ts";
 
 const CLOSE_MS = 30_000;

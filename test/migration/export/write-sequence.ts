@@ -1,8 +1,7 @@
 /** Writes that show whether a copy is of one moment: write n sets key n modulo KEYS to n, and they are sent in order. */
 import { expect } from "bun:test";
-import { askEach } from "../../commands/generated/sample-values.ts";
 import { askAll } from "../../support/dkv-cluster.ts";
-import { RawConnection } from "../../support/raw-connection.ts";
+import { askEach, RawConnection } from "../../support/raw-connection.ts";
 
 const KEYS = 5000;
 const BATCH = 100;
