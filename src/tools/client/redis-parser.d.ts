@@ -11,5 +11,6 @@ declare module "redis-parser" {
   export default class RedisParser {
     constructor(options: Options);
     execute(bytes: Buffer): void;
+    reset(): void;
   }
 }

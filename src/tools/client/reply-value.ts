@@ -8,23 +8,31 @@ import { CLUSTER_HINT, PASSWORD_HINT, ToolError } from "../tool-error.ts";
 /** An integer beyond 2^53 is rounded. */
 export type ReplyValue = string | number | null | Error | readonly ReplyValue[];
 
-function parse(reply: Buffer, returnBuffers: boolean): unknown {
-  let value: unknown = null;
-  const keep = (decoded: unknown) => {
-    value = decoded;
+/** A parser for each reply would cost as much as the decoding of a short one. */
+function newDecoder(returnBuffers: boolean): (reply: Buffer) => unknown {
+  const values: unknown[] = [];
+  const keep = (value: unknown) => values.push(value);
+  const parser = new RedisParser({ returnBuffers, returnReply: keep, returnError: keep });
+  return (reply) => {
+    parser.execute(reply);
+    if (values.length === 1) return values.pop();
+    // A malformed reply must not spoil the next one.
+    parser.reset();
+    return values.splice(0).at(-1) ?? null;
   };
-  new RedisParser({ returnBuffers, returnReply: keep, returnError: keep }).execute(reply);
-  return value;
 }
+
+const decodeToStrings = newDecoder(false);
+const decodeToBuffers = newDecoder(true);
 
 /** Reads strings as UTF-8. REQUIRES: one whole reply. */
 export function decodeReply(reply: Buffer): ReplyValue {
-  return parse(reply, false) as ReplyValue;
+  return decodeToStrings(reply) as ReplyValue;
 }
 
 /** Reads strings as latin1, one character for each byte, so binary data stays whole. REQUIRES: one whole reply. */
 export function decodeBytes(reply: Buffer): ReplyValue {
-  return isAscii(reply) ? decodeReply(reply) : withLatin1(parse(reply, true));
+  return isAscii(reply) ? decodeReply(reply) : withLatin1(decodeToBuffers(reply));
 }
 
 function withLatin1(value: unknown): ReplyValue {

@@ -101,7 +101,7 @@ export class RespClient {
   readonly address: ServerAddress;
   readonly #options: ClientOptions;
   readonly #hints: ConnectionHints;
-  readonly #waiting: PromiseWithResolvers<Buffer>[] = [];
+  readonly #waiting: { resolve(reply: Buffer): void; reject(error: Error): void }[] = [];
   readonly #splitter = new ReplySplitter((reply) => this.#onReply(reply));
   readonly #wire = new DialedSocket();
   #closed: Error | undefined = undefined;
@@ -155,10 +155,15 @@ export class RespClient {
   /** The replies to `count` requests that are encoded one behind the other. */
   pipeline(requests: Buffer, count: number): Promise<Buffer[]> {
     if (this.#closed !== undefined) return Promise.reject(this.#closed);
-    const waiting = Array.from({ length: count }, () => Promise.withResolvers<Buffer>());
-    this.#waiting.push(...waiting);
+    const { promise, resolve, reject } = Promise.withResolvers<Buffer[]>();
+    const replies: Buffer[] = [];
+    const collect = (reply: Buffer): void => {
+      if (replies.push(reply) === count) resolve(replies);
+    };
+    for (let left = count; left > 0; left--) this.#waiting.push({ resolve: collect, reject });
+    if (count === 0) resolve(replies);
     this.#send(requests);
-    return Promise.all(waiting.map(({ promise }) => promise));
+    return promise;
   }
 
   /** Hands on all that comes behind the last reply, until the connection ends (MONITOR, SUBSCRIBE). */
@@ -166,7 +171,7 @@ export class RespClient {
     this.#stream = onReply;
     for (const reply of this.#unasked.splice(0)) onReply(reply);
     const ended = Promise.withResolvers<never>();
-    this.#waiting.push(ended as unknown as PromiseWithResolvers<Buffer>);
+    this.#waiting.push({ resolve: onReply, reject: ended.reject });
     return ended.promise;
   }
 

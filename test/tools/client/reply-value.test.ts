@@ -7,3 +7,10 @@ test("decodeBytes keeps each byte of the strings that decodeReply reads as UTF-8
   expect(decodeReply(reply)).toEqual([["é\r\n"], ...rest]);
   expect(decodeBytes(reply)).toEqual([["\xc3\xa9\r\n"], ...rest]);
 });
+
+test("decodeReply reads the next reply after a cut or malformed one", () => {
+  for (const bad of ["$9\r\ncut", "*2\r\n?\r\n"]) {
+    decodeReply(Buffer.from(bad));
+    expect(decodeReply(Buffer.from("*1\r\n+OK\r\n"))).toEqual(["OK"]);
+  }
+});
