@@ -56,11 +56,11 @@ const CAMPAIGNS = {
   },
   sentinel: {
     about: "five client libraries through failovers, on dkv and on Redis",
-    run: () => run("sentinel.mjs"),
+    run: () => run("run-campaign.mjs", ["test/server/sentinel/campaign/main.ts"]),
   },
   clients: {
     about: "Java and Go libraries through failovers; needs a JDK, Maven and Go",
-    run: () => run("clients.mjs"),
+    run: () => run("run-campaign.mjs", ["test/clients/campaign/main.ts"]),
   },
   sweep: {
     about: "every command at its limits, on three nodes that must keep their primary",
@@ -68,7 +68,7 @@ const CAMPAIGNS = {
   },
   workers: {
     about: "Sidekiq, Celery and BullMQ through failovers",
-    run: () => run("workers.mjs"),
+    run: () => run("run-campaign.mjs", ["test/workers/main.ts"]),
   },
 };
 

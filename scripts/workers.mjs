@@ -1,8 +1,0 @@
-/** `npm run workers [-- arguments]`: installs what tests need and runs test/workers/main.ts. */
-import { findBun, installNeeds, installPackages, replaceBy } from "./toolchain.mjs";
-
-installPackages({ dev: true });
-installNeeds("test");
-// The nodes inherit it: an unexpected error in a command ends its node, and the campaign sees that.
-process.env.DKV_INVARIANTS ??= "1";
-replaceBy(findBun(), ["test/workers/main.ts", ...process.argv.slice(2)]);
