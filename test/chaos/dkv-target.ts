@@ -6,6 +6,7 @@ import { CLIENT_SLOT_COUNT } from "../../src/base/slots/client-slot.ts";
 import { SLOT_COUNT, type SlotHash, slotOf } from "../../src/base/slots/slot.ts";
 import type { ClusterMode } from "../../src/cluster/current-topology.ts";
 import { peerTlsFlags } from "../support/certificates.ts";
+import { SMALL } from "../support/dkv-process.ts";
 import { DKV } from "../support/dkv-program.ts";
 import { setsSeenBy } from "./cluster-view.ts";
 import { LabProcess } from "./lab-process.ts";
@@ -19,11 +20,6 @@ const SESSION_MS = 3000;
 const FORM_MS_MAX = 90_000;
 /** Slow, so that slots are on the move for some time. */
 const MOVE_RATE = "512kb";
-const SMALL = [
-  ...["--maxmemory", "256mb", "--engine-segment-bytes", "1mb"],
-  ...["--engine-segment-pool-percent", "2", "--engine-table-bytes", "1mb"],
-  ...["--engine-level-base-bytes", "1mb", "--engine-level0-trigger", "2"],
-];
 
 export class DkvTarget implements Target {
   readonly name = "dkv";

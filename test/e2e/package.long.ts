@@ -1,16 +1,24 @@
 /** dkv as people install it: from the tarball of `npm pack`, from a git URL, and as the one file of `npm run build`. */
 import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
-import { cpSync, existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
+import {
+  cpSync,
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+} from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import packageJson from "../../package.json" with { type: "json" };
 import { freePort } from "../support/dkv-process.ts";
 import { runCommand } from "../support/managed-dkv.ts";
 import { askValue, encodeRequest, RawConnection } from "../support/raw-connection.ts";
+import { ServerChild } from "../support/server-child.ts";
 
 const ROOT = join(import.meta.dir, "../..");
 const INSTALL_MS_MAX = 600_000;
-const READY_MS_MAX = 60_000;
 
 setDefaultTimeout(900_000);
 
@@ -35,23 +43,16 @@ async function expectSearchWorks(connection: RawConnection): Promise<void> {
 
 /** Starts `words` as a server in `directory`, uses a key, Lua, search, the console and the backup, and ends it; returns its exit code. */
 async function serve(directory: string, words: string[], env = process.env): Promise<number> {
-  const port = freePort();
-  const args = ["--bind", "127.0.0.1", "--port", `${port}`, "--dir", join(directory, "data")];
+  const server = new ServerChild(join(directory, "data"));
+  const { port } = server;
+  const args = ["--bind", "127.0.0.1", "--port", `${port}`, "--dir", server.directory];
   args.push("--backup-to", join(directory, "backup"));
   const httpPort = freePort();
-  const server = Bun.spawn([...words, ...args, "--http-port", `${httpPort}`], {
-    ...{ cwd: directory, env, stdin: "ignore", stdout: "ignore", stderr: "inherit" },
-  });
+  args.push("--http-port", `${httpPort}`);
+  server.spawn([...words, ...args], { cwd: directory, env, stderr: "inherit" });
   try {
-    const deadline = performance.now() + READY_MS_MAX;
-    let connection: RawConnection | undefined;
-    while (connection === undefined) {
-      connection = await RawConnection.open(port).catch(() => undefined);
-      if (connection !== undefined) break;
-      if (server.exitCode !== null || performance.now() > deadline)
-        throw new Error(`${words.join(" ")} does not serve`);
-      await Bun.sleep(50);
-    }
+    await server.ready();
+    const connection = await RawConnection.open(port);
     expect(await askValue(connection, "SET", "key", "value")).toBe("OK");
     expect(await askValue(connection, "GET", "key")).toBe("value");
     expect(await askValue(connection, "EVAL", "return redis.call('get','key')", "0")).toBe("value");
@@ -63,9 +64,9 @@ async function serve(directory: string, words: string[], env = process.env): Pro
     expect(await run(directory, ...words, "check", "restored")).toContain("total=1\n");
     // A signal would end npx, and say nothing of the server behind it.
     connection.send(encodeRequest(["SHUTDOWN"]));
-    return await server.exited;
+    return await server.exited();
   } finally {
-    server.kill("SIGKILL");
+    await server.kill();
   }
 }
 
@@ -83,6 +84,7 @@ describe("the package", () => {
   let folder = "";
   /** What is committed, or would be, as a repository of its own. */
   let repository = "";
+  let tarball: { filename: string; files: { path: string }[] };
 
   beforeAll(async () => {
     folder = mkdtempSync(join(tmpdir(), "dkv-package-"));
@@ -92,6 +94,7 @@ describe("the package", () => {
       mkdirSync(dirname(join(repository, name)), { recursive: true });
       cpSync(join(ROOT, name), join(repository, name), { force: true });
     }
+    [tarball] = JSON.parse(await run(folder, "npm", "pack", "--json", repository));
     await run(repository, "git", "init", "--quiet");
     await run(repository, "git", "add", "--all");
     const author = ["-c", "user.name=test", "-c", "user.email=test@example.com"];
@@ -99,10 +102,8 @@ describe("the package", () => {
   });
   afterAll(() => rmSync(folder, { recursive: true, force: true }));
 
-  test("npm pack takes what running and the client modules need, and nothing else", async () => {
-    const packed = await run(repository, "npm", "pack", "--dry-run", "--json");
-    const files = (JSON.parse(packed) as [{ files: { path: string }[] }])[0].files;
-    const tops = new Set(files.map(({ path }) => path.replace(/\/.*/, "/")));
+  test("npm pack takes what running and the client modules need, and nothing else", () => {
+    const tops = new Set(tarball.files.map(({ path }) => path.replace(/\/.*/, "/")));
     const expected = [
       "LICENSE",
       "README.md",
@@ -118,10 +119,8 @@ describe("the package", () => {
   test.each(["tarball", "git URL"])("npx dkv and the modules work from a %s", async (source) => {
     const consumer = join(folder, source.replace(" ", "-"));
     mkdirSync(consumer);
-    let from = `git+file://${repository}`;
-    if (source === "tarball")
-      from = join(repository, (await run(repository, "npm", "pack", "--silent")).trim());
-    await run(consumer, "npm", "init", "--yes");
+    const from = source === "tarball" ? join(folder, tarball.filename) : `git+file://${repository}`;
+    writeFileSync(join(consumer, "package.json"), "{}");
     const { ioredis, redis } = packageJson.devDependencies;
     const quiet = ["--no-audit", "--no-fund", "--loglevel=error", "--prefer-offline"];
     await run(consumer, "npm", "install", ...quiet, from, `ioredis@${ioredis}`, `redis@${redis}`);

@@ -6,8 +6,9 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { ClusterDirectory } from "../../scripts/cluster-directory.ts";
 import { askAll, until } from "../support/dkv-cluster.ts";
+import { FollowedProcess } from "../support/followed-process.ts";
 import { freePort, freePorts } from "../support/ports.ts";
-import { decodeReply, encodeRequest, RawConnection } from "../support/raw-connection.ts";
+import { RawConnection } from "../support/raw-connection.ts";
 import { runTool } from "../support/tool.ts";
 import { whyNoZookeeper } from "../support/zookeeper.ts";
 
@@ -30,48 +31,20 @@ afterAll(async () => {
   rmSync(directory, { recursive: true, force: true });
 });
 
-interface Run {
-  readonly child: Bun.Subprocess;
-  output: string;
-}
-
-function start(flags: readonly string[] = []): Run {
+function start(flags: readonly string[] = []): FollowedProcess {
   const words = ["--dir", directory, "--port", `${port}`, "--sets", "1", "--nodes", "1", ...flags];
   const run = runScript(words);
   running = run.child;
   return run;
 }
 
-function runScript(words: readonly string[]): Run {
-  const child = Bun.spawn([process.execPath, join(ROOT, "scripts", "cluster.ts"), ...words], {
-    ...{ stdin: "ignore", stdout: "pipe", stderr: "pipe" },
-  });
-  const run: Run = { child, output: "" };
-  for (const stream of [child.stdout, child.stderr]) {
-    void (async () => {
-      for await (const chunk of stream) run.output += Buffer.from(chunk).toString();
-    })();
-  }
-  return run;
-}
-
-function shows(run: Run, text: string | RegExp): Promise<void> {
-  return until(
-    `it shows ${text}`,
-    async () => (typeof text === "string" ? run.output.includes(text) : text.test(run.output)),
-    () => run.output,
-  );
+function runScript(words: readonly string[]): FollowedProcess {
+  return new FollowedProcess([process.execPath, join(ROOT, "scripts", "cluster.ts"), ...words]);
 }
 
 async function processIdOf(node: number): Promise<number> {
-  const connection = await RawConnection.open(node);
-  try {
-    connection.send(encodeRequest(["INFO", "server"]));
-    const [info] = decodeReply((await connection.reply())!, 0);
-    return Number(/process_id:(\d+)/.exec(`${info}`)![1]);
-  } finally {
-    connection.close();
-  }
+  const [info] = await askAll(node, [["INFO", "server"]]);
+  return Number(/process_id:(\d+)/.exec(`${info}`)![1]);
 }
 
 function isThere(pid: number): boolean {
@@ -87,29 +60,29 @@ test.skipIf(MISSING !== "")(
   "npm run cluster keeps its data over runs, and leaves no process",
   async () => {
     const first = start();
-    await shows(first, "Ctrl-C ends all of it");
+    await first.says("Ctrl-C ends all of it");
     expect(first.output).toContain("cluster ok: 1024 of 1024 slots served, 1 replica set, 1 node");
     const set = await runTool(["cli", "-p", `${port}`, "SET", "kept", "value"]);
     expect(set.stdout).toBe("OK\n");
     const added = runScript(["add", "--dir", directory, "--port", `${port}`]);
-    await shows(first, `node ${port + 1} is new`);
+    await first.says(`node ${port + 1} is new`);
     // Fast moves end between two lines of progress.
-    await shows(added, / of 512 slots are theirs|2 replica sets/);
+    await added.says(/ of 512 slots are theirs|2 replica sets/);
     added.child.kill("SIGTERM");
-    await added.child.exited;
+    await added.exited();
     const pids = await Promise.all([0, 1].map((at) => processIdOf(port + at)));
     process.kill(pids[1]!, "SIGKILL");
-    await shows(first, `node ${port + 1} has ended (SIGKILL); to start it again: bin/dkv server `);
+    await first.says(`node ${port + 1} has ended (SIGKILL); to start it again: bin/dkv server `);
     first.child.kill("SIGINT");
-    expect(await first.child.exited).toBe(0);
+    expect(await first.exited()).toBe(0);
     expect(pids.filter(isThere)).toEqual([]);
     const second = start();
-    await shows(second, "Ctrl-C ends all of it");
+    await second.says("Ctrl-C ends all of it");
     expect(second.output).toContain("1024 of 1024 slots served, 2 replica sets, 2 nodes");
     const got = await runTool(["cli", "-p", `${port}`, "GET", "kept"]);
     expect(got.stdout).toBe("value\n");
     second.child.kill("SIGTERM");
-    expect(await second.child.exited).toBe(0);
+    expect(await second.exited()).toBe(0);
     expect(readFileSync(join(directory, `${port}.log`), "utf8")).toContain('"msg":"stopped"');
   },
 );
@@ -121,11 +94,11 @@ test.skipIf(MISSING !== "")(
     const place = ["--dir", own.path, "--port", `${own.firstPort}`];
     const run = runScript([...place, "--sets", "1", "--nodes", "2"]);
     running = run.child;
-    await shows(run, "ZooKeeper at ");
+    await run.says("ZooKeeper at ");
     const log = Bun.file(own.logFile(own.firstPort));
     await until("a node has begun", async () => (await log.text()).includes("joining the cluster"));
     run.child.kill("SIGINT");
-    expect(await run.child.exited).toBe(0);
+    expect(await run.exited()).toBe(0);
     expect(run.output).toEndWith("everything is synced\n");
     for (const port of [own.firstPort, own.firstPort + 1, own.zookeeperPort])
       await expect(RawConnection.open(port)).rejects.toThrow();
@@ -148,7 +121,7 @@ test.skipIf(MISSING !== "")(
       `${first + 1}`,
     ]);
     running = run.child;
-    await shows(run, "Ctrl-C ends all of it");
+    await run.says("Ctrl-C ends all of it");
     expect(run.output).toContain(`redis://127.0.0.1:${first}\n`);
     expect(run.output).toContain(`mymaster: 127.0.0.1:${first + 1}\n`);
     expect(
@@ -160,26 +133,26 @@ test.skipIf(MISSING !== "")(
     const [writer] = await askAll(first + 1, [["SENTINEL", "get-master-addr-by-name", "mymaster"]]);
     expect(writer).toEqual(["127.0.0.1", `${first}`]);
     const added = runScript(["add", ...place]);
-    expect(await added.child.exited).toBe(1);
-    await shows(added, "Make it sharded first");
+    expect(await added.exited()).toBe(1);
+    await added.says("Make it sharded first");
     run.child.kill("SIGINT");
-    expect(await run.child.exited).toBe(0);
+    expect(await run.exited()).toBe(0);
     // The directory remembers its mode.
     const again = runScript([...place, "--sets", "2"]);
-    expect(await again.child.exited).toBe(1);
-    await shows(again, "A plain cluster has one replica set");
+    expect(await again.exited()).toBe(1);
+    await again.says("A plain cluster has one replica set");
   },
 );
 
 test("npm run cluster -- add says that a cluster has to run", async () => {
   const added = runScript(["add", "--dir", directory, "--port", `${freePort()}`]);
-  expect(await added.child.exited).toBe(1);
-  await shows(added, "Start the cluster first: npm run cluster -- --dir ");
+  expect(await added.exited()).toBe(1);
+  await added.says("Start the cluster first: npm run cluster -- --dir ");
 });
 
 test("npm run cluster says what is wrong with its arguments, and which programs it needs", async () => {
   const wrong = start(["--sets", "0"]);
-  expect(await wrong.child.exited).toBe(1);
+  expect(await wrong.exited()).toBe(1);
   const script = join(ROOT, "scripts", "cluster.ts");
   const none = Bun.spawnSync([process.execPath, script, "--dir", directory, "--port", `${port}`], {
     env: { ...process.env, PATH: "" },

@@ -8,12 +8,12 @@ import { freePort } from "./ports.ts";
 import { ServerChild } from "./server-child.ts";
 import { LOOPBACK } from "./server-process.ts";
 
-const SMALL = [
+export const SMALL = [
   ...["--maxmemory", "256mb", "--engine-segment-bytes", "1mb"],
   ...["--engine-segment-pool-percent", "2", "--engine-table-bytes", "1mb"],
   ...["--engine-level-base-bytes", "1mb", "--engine-level0-trigger", "2"],
-  ...["--engine-warm-up-ms", "0"],
 ];
+const NO_WARM_UP = ["--engine-warm-up-ms", "0"];
 
 export interface DkvOptions {
   readonly directory: string;
@@ -32,7 +32,15 @@ export class DkvProcess extends ServerChild {
     const { directory, under = [] } = options;
     super(directory);
     writeFileSync(this.logFile, "");
-    const flags = ["--port", `${this.port}`, "--dir", directory, ...LOOPBACK, ...SMALL];
+    const flags = [
+      "--port",
+      `${this.port}`,
+      "--dir",
+      directory,
+      ...LOOPBACK,
+      ...SMALL,
+      ...NO_WARM_UP,
+    ];
     this.spawn([...under, ...dkvWith(options.preload), ...flags, ...options.arguments]);
   }
 

@@ -14,11 +14,13 @@ export class FollowedProcess {
   }
 
   async says(text: string | RegExp): Promise<void> {
+    const pattern = typeof text === "string" ? RegExp.escape(text) : text;
     await until(
       `it says ${text}`,
-      async () => this.output.search(text) >= 0 || this.child.exitCode !== null,
+      async () => this.output.search(pattern) >= 0 || this.child.exitCode !== null,
       () => this.output,
     );
+    if (this.child.exitCode !== null && this.output.search(pattern) < 0) await this.#read;
     expect(this.output).toMatch(text);
   }
 
