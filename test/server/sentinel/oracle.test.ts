@@ -75,6 +75,7 @@ const SCRIPTS: Readonly<Record<string, string>> = {
     hello 1
     hello x
     hello 3 setname
+    hello 3 setname "a b"
     hello 3 setname b nothing
     client getname
     hello 3 auth default wrong
