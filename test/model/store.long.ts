@@ -26,7 +26,9 @@ import { type Action, KIB, MIB, type Shape, type Step, shape, step } from "./ran
 
 const RUNS = Number(process.env["DKV_MODEL_RUNS"] ?? 12);
 const SEED = process.env["DKV_MODEL_SEED"];
+const STORE_MS_MAX = 120_000;
 const TIMEOUT_MS = 24 * 3_600_000;
+const LONG_WAIT_MS = 250;
 const START_MS = 1_700_000_000_000;
 
 let units = 0;
@@ -303,8 +305,14 @@ class Subject {
 
   /** Runs a unit as often as it takes; its changes are in the model when it has ended. `undefined`: abort it. */
   async #run(unit: () => Changes | "all" | undefined): Promise<void> {
-    const store = this.#store;
     const work = new UnitWork();
+    await this.#repeat(unit, work);
+    work.abandon();
+    this.#account.give(work, work.heldBytes);
+  }
+
+  async #repeat(unit: () => Changes | "all" | undefined, work: UnitWork): Promise<void> {
+    const store = this.#store;
     for (;;) {
       store.beginBatch();
       store.beginUnit(work);
@@ -314,22 +322,30 @@ class Subject {
         else store.endUnit();
         units++;
         this.#apply(changes);
-        this.#account.give(work, work.heldBytes);
         return;
       } catch (error) {
         store.abortUnit();
-        if (error instanceof Refusal) {
-          this.#account.give(work, work.heldBytes);
-          return;
-        }
+        if (error instanceof Refusal) return;
         if (error === PREPARING) {
           await work.finish();
         } else if (store.isInterrupt(error)) {
-          await store.resolve(error);
+          await this.#await(store.resolve(error));
         } else {
           throw error;
         }
       }
+    }
+  }
+
+  /** Lets time pass during a long wait. Two units may each hold a key that the other writes, until a timer ends that. */
+  async #await(wait: Promise<void> | undefined): Promise<void> {
+    const timer = setInterval(() => {
+      if (this.#running.size > 0) this.#clock.advance(LONG_WAIT_MS);
+    }, LONG_WAIT_MS);
+    try {
+      await wait;
+    } finally {
+      clearInterval(timer);
     }
   }
 
@@ -409,7 +425,13 @@ test(
           subject.dispose();
         }
       }),
-      { numRuns: RUNS, ...(SEED === undefined ? {} : { seed: Number(SEED) }) },
+      {
+        numRuns: RUNS,
+        timeout: STORE_MS_MAX,
+        interruptAfterTimeLimit: 2 * STORE_MS_MAX + RUNS * 10_000,
+        markInterruptAsFailure: true,
+        ...(SEED === undefined ? {} : { seed: Number(SEED) }),
+      },
     );
     console.log(`store model: ${RUNS} stores, ${units} units, ${restarts} restarts`);
   },
