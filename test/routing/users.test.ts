@@ -205,7 +205,7 @@ describe.each([...KINDS])("links: %s", (kind) => {
 
   test("a client also waits if the lease has lapsed in long turns", async () => {
     const { lease, hold } = endLease();
-    Object.assign(lease, { lapsedAtMs: -Infinity, awakeSinceMs: performance.now() + 60_000 });
+    Object.assign(lease, { lapsedAtMs: performance.now() - 60_000, stalledMs: 120_000 });
     const reply = ask(await fixture.connect(), `GET ${own}`);
     await hold(reply);
     lease.isCurrent = true;

@@ -81,7 +81,7 @@ export class HeldUsers {
   #isChanged = false;
   #lapseSeenMs: number | undefined = undefined;
   #tickMs = NEVER;
-  #awakeSinceMs = Number.NEGATIVE_INFINITY;
+  #stalledMs = 0;
   #hasWarned = false;
   #isStopped = false;
   #complaint = "";
@@ -137,10 +137,13 @@ export class HeldUsers {
     return this.#lapseSeenMs;
   }
 
-  /** The end of the last turn that has delayed the ticks. */
-  get awakeSinceMs(): number {
+  /** The time since lapsedAtMs in which long turns have delayed the ticks. */
+  get stalledMs(): number {
+    if (this.isCurrent) return 0;
+    const sinceMs = Math.max(this.#tickMs, this.lapsedAtMs);
     const nowMs = this.#options.clock.monotonicMs();
-    return nowMs - this.#tickMs > 2 * TICK_MS && !this.#isStopped ? nowMs : this.#awakeSinceMs;
+    const isLate = nowMs - this.#tickMs > 2 * TICK_MS && !this.#isStopped;
+    return this.#stalledMs + (isLate ? nowMs - sinceMs : 0);
   }
 
   /** Resolves when this node or another one may have another version or lease, or within TICK_MS. REQUIRES: a document. */
@@ -219,7 +222,10 @@ export class HeldUsers {
   #renew(endMs: number): void {
     if (this.#entry === undefined || endMs <= this.#leaseEndMs) return;
     this.#leaseEndMs = endMs;
-    if (this.isCurrent) this.#lapseSeenMs = undefined;
+    if (this.isCurrent) {
+      this.#lapseSeenMs = undefined;
+      this.#stalledMs = 0;
+    }
     this.#announce();
   }
 
@@ -232,7 +238,7 @@ export class HeldUsers {
 
   #tick(): void {
     const { clock, logger, topology, nodeId } = this.#options;
-    this.#awakeSinceMs = this.awakeSinceMs;
+    this.#stalledMs = this.stalledMs;
     this.#tickMs = clock.monotonicMs();
     const witnesses = [...(this.#entry?.witnesses ?? []), ...(this.#proposed ?? [])];
     // Any node may bring the change for which this one is fenced.
@@ -240,7 +246,7 @@ export class HeldUsers {
     for (const id of new Set([...witnesses, ...others])) this.#ask(id, undefined);
     if (this.#leaseEndMs - clock.monotonicMs() < SHORT_LEASE_MS) this.#read();
     // A long command outlasts the lease, too, and the next answers renew it.
-    const isLasting = this.#tickMs - Math.max(this.lapsedAtMs, this.#awakeSinceMs) >= TICK_MS;
+    const isLasting = this.#tickMs - this.lapsedAtMs - this.#stalledMs >= TICK_MS;
     if (this.#hasWarned ? this.isCurrent : isLasting) {
       this.#hasWarned = !this.#hasWarned;
       if (this.#hasWarned) logger.warn({}, LAPSED);

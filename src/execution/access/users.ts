@@ -29,8 +29,8 @@ export interface UserLease {
   readonly isCurrent: boolean;
   /** When this node has first seen that, on the monotonic clock; infinite while the lease is current. */
   readonly lapsedAtMs: number;
-  /** The end of the last long turn. No lease can be renewed within one. */
-  readonly awakeSinceMs?: number;
+  /** The time since then that long turns have taken. No lease can be renewed within one. */
+  readonly stalledMs?: number;
   readonly usersVersion: number;
   /** Resolves when `isCurrent` may have changed, or after some time. */
   changed(): Promise<void>;
@@ -124,11 +124,8 @@ export class Users {
   /** Whether clients are refused because the lease is over. Until then they wait: a process that was held up gets it back at once. */
   get isUnconfirmed(): boolean {
     const { clock, config } = this.#options;
-    const { lapsedAtMs, awakeSinceMs = lapsedAtMs } = this.lease;
-    return (
-      clock.monotonicMs() - Math.max(lapsedAtMs, awakeSinceMs) >=
-      config.get("cluster-quorum-timeout")
-    );
+    const { lapsedAtMs, stalledMs = 0 } = this.lease;
+    return clock.monotonicMs() - lapsedAtMs - stalledMs >= config.get("cluster-quorum-timeout");
   }
 
   /** Returns the user if it is on and the password is right. */

@@ -12,12 +12,12 @@ import type { Clock } from "../../base/clock.ts";
 import type { MemoryAccount } from "../../base/memory/memory-account.ts";
 import { newSpareList } from "../../base/memory/slab-pool.ts";
 import { countWork, showProgress } from "../../base/progress.ts";
-import { CHUNKED_VALUE_BYTES, RecordType, VERSION_BYTES } from "../../base/record/record.ts";
+import { RecordType } from "../../base/record/record.ts";
 import { OUT_OF_MEMORY } from "../../base/reply-errors.ts";
 import type { Records } from "../records/records.ts";
 import type { Collections } from "../types/collections/collections.ts";
 import type { HashedPlace } from "../types/collections/hashed-pages.ts";
-import type { Values } from "../types/strings/values.ts";
+import { chunkedValueOf, type Values } from "../types/strings/values.ts";
 import type { UnitWork } from "../units/interrupt.ts";
 import type { FurtherKeys } from "../units/key-guards.ts";
 import { holdLarge, takeLarge } from "../units/large-hold.ts";
@@ -181,10 +181,7 @@ export class Job {
 
   /** Makes the staged chunks the target's string. REQUIRES: as publish(). */
   publishString(length: number, expiry: number): void {
-    const value = Buffer.alloc(CHUNKED_VALUE_BYTES);
-    value.writeUIntLE(length, 0, VERSION_BYTES);
-    value.writeUIntLE(this.stagedVersion, VERSION_BYTES, VERSION_BYTES);
-    this.publish(RecordType.CHUNKED, value, expiry);
+    this.publish(RecordType.CHUNKED, chunkedValueOf(length, this.stagedVersion), expiry);
   }
 
   /** Writes the target's own record, which names the staged parts. REQUIRES: the command's unit is open. */

@@ -321,15 +321,30 @@ describe("a node", () => {
     const world = withAlice(3);
     const { held } = world.nodes[2]!.users;
     world.pass(2000);
-    expect(held.awakeSinceMs).toBe(Number.NEGATIVE_INFINITY);
+    expect(held.stalledMs).toBe(0);
     const monotonicMs = world.clock.monotonicMs.bind(world.clock);
-    using _ = spyOn(world.clock, "monotonicMs").mockImplementation(() => monotonicMs() + 6000);
-    const endMs = world.clock.monotonicMs();
-    expect([held.isCurrent, held.awakeSinceMs]).toEqual([false, endMs]);
+    using clock = spyOn(world.clock, "monotonicMs").mockImplementation(() => monotonicMs() + 6000);
+    expect(held.lapsedAtMs).toBe(world.clock.monotonicMs());
+    clock.mockImplementation(() => monotonicMs() + 12_000);
+    expect([held.isCurrent, held.stalledMs]).toEqual([false, 6000]);
     world.pass(3000);
-    expect(held.isCurrent).toBe(true);
-    expect(held.awakeSinceMs).toBeWithin(endMs, endMs + 1000);
+    expect([held.isCurrent, held.stalledMs]).toEqual([true, 0]);
     expect(world.lines.filter((line) => line.includes("serves no client"))).toEqual([]);
+  });
+
+  test("adds up the time without an answer between its long turns", () => {
+    const world = withAlice(3);
+    const { held } = world.nodes[2]!.users;
+    world.cutOff(2);
+    world.pass(LEASE_MS);
+    const monotonicMs = world.clock.monotonicMs.bind(world.clock);
+    using clock = spyOn(world.clock, "monotonicMs");
+    for (let turns = 1; turns <= 4; turns++) {
+      clock.mockImplementation(() => monotonicMs() + 6000 * turns);
+      world.pass(3000);
+    }
+    const unansweredMs = world.clock.monotonicMs() - held.lapsedAtMs - held.stalledMs;
+    expect(unansweredMs).toBeWithin(9000, 13_000);
   });
 
   test("does not rely on witnesses that a write of unknown outcome may have replaced", () => {

@@ -214,6 +214,32 @@ test("a value of which some has been staged before its slot begins to move arriv
   await target.close();
 });
 
+test("a value is staged no further once its slot is frozen, and none of it shows at the destination", async () => {
+  const source = await StoreFixture.open();
+  const target = await StoreFixture.open();
+  const key = keyIn(7, 0);
+  const mover = new Mover(source, target, 7);
+  await source.run((store) => put(store, key, Buffer.from("old")));
+  await target.store.slots.begin(MOVE, mover.slots);
+  const { log } = partsOf(source.store);
+  const before = log.nextSequence;
+  const work = new UnitWork();
+  const staging = tryUnit(source.store, work, (store) => put(store, key, Buffer.alloc(8 << 20)));
+  await source.run(() => undefined);
+  expect(log.nextSequence).toBeGreaterThan(before);
+  await source.store.slots.freeze(MOVE, mover.slots);
+  const frozen = log.nextSequence;
+  expect(await staging).toBe(false);
+  work.abandon();
+  await source.run(() => undefined);
+  expect(log.nextSequence).toBe(frozen);
+  while (await mover.step(source.store.log.clockMs));
+  await target.store.slots.end(MOVE, false);
+  expect((await contentsOf(target)).get(key.toString())).toBe(`${Bun.hash("old")} 0`);
+  await source.close();
+  await target.close();
+});
+
 test("long members that come and go during a move arrive in order, and raise the format of the destination", async () => {
   const source = await StoreFixture.open();
   const target = await StoreFixture.open();

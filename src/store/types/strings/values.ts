@@ -37,10 +37,18 @@ export interface ValueEffects {
   runAside(space: number, key: Buffer, action: () => void): Promise<void>;
 }
 
+const chunkedValue = Buffer.alloc(CHUNKED_VALUE_BYTES);
+
+/** Returns the value of a CHUNKED record, which is valid until the next call. */
+export function chunkedValueOf(length: number, version: number): Buffer {
+  writeUint48(chunkedValue, 0, length);
+  writeUint48(chunkedValue, 6, version);
+  return chunkedValue;
+}
+
 export class Values {
   readonly #records: Records;
   readonly #effects: ValueEffects;
-  readonly #meta = Buffer.alloc(CHUNKED_VALUE_BYTES);
   readonly #chunk = Buffer.alloc(CHUNK_BYTES);
   /** Large values that are being read or written. */
   readonly guards: KeyGuards;
@@ -74,10 +82,9 @@ export class Values {
   #nameChunks(version: number, length: number, expiry: number): void {
     const { keyStart, keyEnd } = this.#records.query;
     refuseLongKey(keyEnd - keyStart, length);
-    writeUint48(this.#meta, 0, length);
-    writeUint48(this.#meta, 6, version);
+    const value = chunkedValueOf(length, version);
     this.#records.parts.selectKey();
-    this.#records.append(RecordType.CHUNKED, 0, this.#meta, 0, CHUNKED_VALUE_BYTES, expiry);
+    this.#records.append(RecordType.CHUNKED, 0, value, 0, value.length, expiry);
   }
 
   /** Copies bytes [from, to) of the selected key's value, whose record `found` shows, to target at `at`. */
