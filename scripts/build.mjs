@@ -18,7 +18,11 @@ const BYTECODE = ["--bytecode", "--format=esm"];
 
 /** Each Worker is a program of its own, which is started by its path below `src` (src/base/process/own-program.ts). */
 const WORKERS = ["src/lsm/worker/storage-worker.ts", "src/backup/archiver/backup-worker.ts"];
-const PROGRAMS = ["--root=src", "src/main.ts", ...WORKERS];
+const PROGRAM = [...BYTECODE, "--root=src", "src/main.ts"];
+
+/** With this option the file is the compiled program of test/support/dkv-program.ts. */
+const FOR_TESTS = "--for-tests";
+const TEST_PROGRAM = ["--aot", "--root=.", "test/support/compiled-main.ts"];
 
 /** Bundles the console's page into a folder that ends with this process. Returns the file (src/console/page-files.ts). */
 function bundleConsole() {
@@ -36,11 +40,12 @@ function bundleConsole() {
 }
 
 installPackages({ dev: false });
-const options = process.argv.slice(2);
+const options = process.argv.slice(2).filter((option) => option !== FOR_TESTS);
+const program = process.argv.includes(FOR_TESTS) ? TEST_PROGRAM : PROGRAM;
 const given = options.findLast((option) => option.startsWith("--outfile="));
 const output = given?.slice("--outfile=".length) ?? OUTPUT;
-const args = ["build", "--compile", ...CLOSED, ...BYTECODE, `--outfile=${output}`, ...options];
-const { status } = spawnSync(findBun(), [...args, `--asset=${bundleConsole()}`, ...PROGRAMS], {
+const args = ["build", "--compile", ...CLOSED, ...program, `--outfile=${output}`, ...options];
+const { status } = spawnSync(findBun(), [...args, `--asset=${bundleConsole()}`, ...WORKERS], {
   cwd: ROOT,
   stdio: ["ignore", 2, 2],
 });

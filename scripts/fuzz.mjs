@@ -18,11 +18,8 @@ if (!(Number(seconds) > 0)) {
   process.exit(1);
 }
 installPackages({ dev: true });
-const { options, together, alone, simulated } = readPlan(
-  paths.length === 0 ? ["test/fuzz"] : paths,
-  USAGE,
-);
-const files = [...together, ...alone, ...simulated].map((file) => `./${file}`);
+const { options, files: chosen } = readPlan(paths.length === 0 ? ["test/fuzz"] : paths, USAGE);
+const files = chosen.map((file) => `./${file}`);
 const bun = findBun();
 const end = performance.now() + Number(seconds) * 1000;
 let rounds = 0;

@@ -4,8 +4,8 @@
  *     *.test.ts   the quick tier, `npm test`
  *     *.long.ts   the long tier, `npm run test:long`
  *
- *     ── quick, then long files, three at a time ──►── ALONE, one at a time ──►
- *     ── SIMULATED, in the CPU time that those leave ─────────────────────────────►
+ *     ── quick, then long files, several at a time ──►── ALONE, one at a time ──►
+ *     ── SIMULATED and PLANTED, in the CPU time that those leave ──────────────────►
  */
 import { existsSync, readdirSync } from "node:fs";
 import { join, relative, resolve } from "node:path";
@@ -32,13 +32,22 @@ export const ALONE = [
 export const SIMULATED = [
   "test/backup/rules.long.ts",
   "test/backup/simulation.long.ts",
-  "test/cluster/replication/planted-bugs.long.ts",
   "test/scale/hundred-sets.long.ts",
   "test/sim/cluster/cluster-scenario.long.ts",
+];
+
+/** As SIMULATED. These load copies of the source, which a compiled test would only interpret. */
+export const PLANTED = [
+  "test/backup/rules-bugs.long.ts",
+  "test/backup/simulation-bugs.long.ts",
+  "test/cluster/replication/planted-bugs.long.ts",
   "test/sim/cluster/planted-bugs.long.ts",
 ];
 
-const OWN_OPTIONS = ["--long", "--all", "--update-timings"];
+/** Compiling takes over a minute of CPU time, which fewer long files do not save. */
+const COMPILED_FILES_MIN = 10;
+
+const OWN_OPTIONS = ["--long", "--all", "--update-timings", "--compiled", "--no-compiled"];
 
 /** Options of bun test whose value may be the next word. */
 const TAKES_VALUE = /^(-t|--(test-name-pattern|timeout|rerun-each|seed|reporter(-outfile)?))$/;
@@ -79,13 +88,17 @@ export function planTests(args) {
   const all = tiers.flatMap(filesOf);
   const files =
     paths.length === 0 ? all : [...new Set(paths.flatMap((word) => filesNamed(word, all)))];
+  const areMany = byTier(files)[1].length >= COMPILED_FILES_MIN;
   return {
+    isCompiled: args.includes("--compiled") || (areMany && !args.includes("--no-compiled")),
     hasChecks: words.length === 0 && !args.includes("--long"),
     updatesTimings: args.includes("--update-timings"),
     options: words.filter((word, at) => !isPath(word, at)),
-    together: files.filter((file) => !ALONE.includes(file) && !SIMULATED.includes(file)),
+    files,
+    together: files.filter((file) => ![...ALONE, ...SIMULATED, ...PLANTED].includes(file)),
     alone: files.filter((file) => ALONE.includes(file)),
     simulated: files.filter((file) => SIMULATED.includes(file)),
+    planted: files.filter((file) => PLANTED.includes(file)),
   };
 }
 

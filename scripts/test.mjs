@@ -30,6 +30,8 @@ const USAGE = `Usage: npm test [-- <path>… <option of bun test>…]
   npm test -- --all              the checks and both tiers, as in CI
   npm test -- test/lsm golden    the files of both tiers that have one of these words in their path
   npm test -- -t DBSIZE          only the tests with such a name
+  npm test -- --compiled         long files run dkv as machine code; the default from ten of them on
+  npm test -- --no-compiled      all files run the program of npm run build
   npm test -- --update-timings   also writes each file's CPU time to test/timings.json, by which files start`;
 
 /** For tests and hooks without one of their own: those that start processes take long on a busy machine. */
@@ -37,8 +39,8 @@ const TIMEOUT = "--timeout=300000";
 
 /** Slow files start first, or one of them ends the run beside an idle core. A file without an entry counts as slow. */
 const TIMINGS = `--timings=${TIMINGS_FILE}`;
-/** Many tests wait for processes: three files at a time keep two cores busy. */
-const TOGETHER = [TIMEOUT, TIMINGS, "--parallel=3"];
+/** Many tests wait for processes: four files at a time keep two cores busy. */
+const TOGETHER = [TIMEOUT, TIMINGS, "--parallel=4"];
 /** With --isolate, test/support/setup.ts runs for each file. */
 const ALONE = [TIMEOUT, "--isolate"];
 const SIMULATED = ["--timeout=3600000", TIMINGS, "--parallel=2"];
@@ -50,13 +52,14 @@ const LOWEST_PRIORITY = "19";
  */
 const LATE_COMPILER = { BUN_JSC_thresholdForFTLOptimizeAfterWarmUp: "1000000" };
 
-/** Builds the dkv that tests start (test/support/dkv-program.ts) and returns its path. Exits if the build fails. */
-function buildProgram() {
-  const program = join(ROOT, "dist", "test", "dkv");
-  const words = [join(ROOT, "scripts", "build.mjs"), `--outfile=${program}`, "--sourcemap"];
+/** Builds a dkv that tests start (test/support/dkv-program.ts) and returns its path. Exits if the build fails. */
+function buildProgram(folder, option) {
+  const program = join(ROOT, "dist", folder, "dkv");
+  const words = [join(ROOT, "scripts", "build.mjs"), `--outfile=${program}`, option];
+  say(`dkv: building dist/${folder}/dkv`);
   const { status, stderr } = spawnSync(process.execPath, words, { encoding: "utf8" });
   if (status === 0) return program;
-  say(`${stderr}dkv: no test ran, because npm run build fails`);
+  say(`${stderr}dkv: no test ran, because npm run build -- ${option} fails`);
   process.stdout.write("0 passed, 1 failed\n");
   process.exit(1);
 }
@@ -130,28 +133,33 @@ async function runPass(variables, files, args, behind) {
 }
 
 /** Installs the programs that tests need, and runs all passes. Returns their counts and lines, and the programs that are absent. */
-async function runTests({ options, together, alone, simulated, updatesTimings }, checking) {
+async function runTests(plan, checking) {
+  const { options, updatesTimings } = plan;
+  const isCompiled = plan.isCompiled && process.env.DKV_TEST_PROGRAM === undefined;
   const cpuLog = new CpuLog();
   const variables = {
-    DKV_TEST_PROGRAM: process.env.DKV_TEST_PROGRAM ?? buildProgram(),
+    DKV_TEST_PROGRAM: process.env.DKV_TEST_PROGRAM ?? buildProgram("test", "--sourcemap"),
     DKV_TEST_CPU_LOG: cpuLog.path,
   };
+  const compiled = isCompiled ? { DKV_TEST_COMPILED: buildProgram("compiled", "--for-tests") } : {};
   const foreground = new EventEmitter();
-  // The checks and the simulations run while the installations wait for the network.
-  const simulating = runPass(
-    variables,
-    simulated,
-    [...SIMULATED, ...options],
-    once(foreground, "end"),
-  );
+  const simulate = (files, args) =>
+    runPass(variables, files, [...SIMULATED, ...args, ...options], once(foreground, "end"));
+  // The simulations run while the installations wait for the network.
+  const simulating = [
+    simulate(plan.simulated, isCompiled ? ["--aot"] : []),
+    simulate(plan.planted, []),
+  ];
   const absent = [...installNeeds("test"), ...installMoto()];
   await checking;
-  const passes = [];
-  for (const files of byTier(together))
-    passes.push(await runPass(variables, files, [...TOGETHER, ...options]));
-  passes.push(await runPass(variables, alone, [...ALONE, ...options]));
+  const [quick, long] = byTier(plan.together);
+  const passes = [
+    await runPass(variables, quick, [...TOGETHER, ...options]),
+    await runPass({ ...variables, ...compiled }, long, [...TOGETHER, ...options]),
+    await runPass(variables, plan.alone, [...ALONE, ...options]),
+  ];
   foreground.emit("end");
-  passes.push(await simulating);
+  passes.push(...(await Promise.all(simulating)));
   say(cpuLog.summary());
   if (updatesTimings) cpuLog.updateTimings();
   return {

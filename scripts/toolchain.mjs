@@ -62,8 +62,8 @@ const NEEDS = [
     skips: "the commands of the page on security",
   },
   {
-    program: "chromium",
-    debian: "chromium",
+    program: "chromium-headless-shell",
+    debian: "chromium-headless-shell",
     usedFor: ["test"],
     installedFor: ["test"],
     skips: "tests of the console in a browser",

@@ -3,7 +3,6 @@ import { extname } from "node:path";
 import { text } from "node:stream/consumers";
 import { fileURLToPath } from "node:url";
 import type { Clock } from "../base/clock.ts";
-import { readProgramFile } from "../base/disk/program-file.ts";
 import type { Logger } from "../base/logger.ts";
 import { startProgram } from "../base/process/own-program.ts";
 import { textResponse } from "../http/text-response.ts";
@@ -24,9 +23,9 @@ interface PageFile {
 }
 
 async function bundledJson(): Promise<string> {
-  const pathOf = (address: string) => fileURLToPath(new URL(address, import.meta.url));
-  if (Bun.isStandaloneExecutable) return readProgramFile(pathOf("./console.json")).toString();
-  const child = startProgram(pathOf("./bundler.ts"));
+  const embedded = Bun.embeddedFiles.find((file) => (file as File).name === "console.json");
+  if (embedded !== undefined) return await embedded.text();
+  const child = startProgram(fileURLToPath(new URL("./bundler.ts", import.meta.url)));
   const [json, end] = await Promise.all([text(child.output), child.ended]);
   if (!end.isSuccess) throw new Error(end.errors);
   return json;

@@ -5,7 +5,8 @@ import { join } from "node:path";
 import { type Browser, chromium, type Page } from "playwright-core";
 import { until } from "../support/dkv-cluster.ts";
 
-const CHROMIUM = Bun.which("chromium");
+/** The shell needs half the CPU time of the whole browser. */
+const CHROMIUM = Bun.which("chromium-headless-shell") ?? Bun.which("chromium");
 /** Without it tests skip themselves; `npm test` reports that, and fails with CI=true. */
 export const HAS_CHROMIUM = CHROMIUM !== null;
 

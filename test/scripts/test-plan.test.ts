@@ -2,13 +2,14 @@
 import { expect, test } from "bun:test";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { ALONE, byTier, filesOf, planTests, SIMULATED } from "../../scripts/test-plan.mjs";
+import { ALONE, byTier, filesOf, PLANTED, planTests, SIMULATED } from "../../scripts/test-plan.mjs";
+import { NEVER_COMPILED } from "../support/dkv-program.ts";
 
 const ROOT = join(import.meta.dirname, "../..");
 
 function chosenBy(...args: string[]): string[] {
-  const { together, alone, simulated } = planTests(args);
-  return [...byTier(together).flat(), ...alone, ...simulated].sort();
+  const { together, alone, simulated, planted } = planTests(args);
+  return [...byTier(together).flat(), ...alone, ...simulated, ...planted].sort();
 }
 
 function runScript(script: string, ...args: string[]) {
@@ -38,8 +39,20 @@ test("--all has the checks and both tiers", () => {
   expect(plan).toMatchObject({ hasChecks: true, updatesTimings: true, options: [] });
 });
 
-test("the files that run alone or in the background exist", () => {
-  expect(filesOf("long")).toEqual(expect.arrayContaining([...ALONE, ...SIMULATED]));
+test("the files that run alone, in the background or never compiled exist", () => {
+  expect(filesOf("long")).toEqual(
+    expect.arrayContaining([...ALONE, ...SIMULATED, ...PLANTED, ...NEVER_COMPILED]),
+  );
+});
+
+test.each([
+  [["--all"], true],
+  [["--all", "--no-compiled"], false],
+  [[], false],
+  [["scale/recover"], false],
+  [["scale/recover", "--compiled"], true],
+])("%j compiles dkv: %p", (args, isCompiled) => {
+  expect(planTests(args)).toMatchObject({ isCompiled, options: [] });
 });
 
 test("a path chooses from both tiers, however it is typed", () => {

@@ -17,8 +17,9 @@ export function restartProgram(): never {
 
 /** The address of a Worker's program, given its path below `src`. scripts/build.mjs has to list it. */
 export function workerAddress(path: string): string {
-  // In the file of `npm run build` all modules have the address of src/main.ts.
-  return new URL(`${Bun.isStandaloneExecutable ? "." : "../.."}/${path}`, import.meta.url).href;
+  // In a bundle all modules have the address of src/main.ts.
+  const isBundled = !import.meta.url.endsWith("/own-program.ts");
+  return new URL(`${isBundled ? "." : "../.."}/${path}`, import.meta.url).href;
 }
 
 export interface ChildEnd {

@@ -91,7 +91,8 @@ export class ExtremeRun {
     const connection = await RawConnection.open(this.#target().port);
     const requests = extremeRequestsOf(spec);
     let isRight = false;
-    for (const type of typesOf(spec))
+    for (const type of typesOf(spec)) {
+      const refused = new Set<readonly Word[]>();
       for (const size of SIZES) {
         await askEach(connection, copiesOf(type, size, KEY, OTHER));
         const copiesFor = (words: readonly Word[]): Words[] => {
@@ -104,28 +105,50 @@ export class ExtremeRun {
         };
         for (let at = 0; at < requests.length; at += PIPELINE_REQUESTS) {
           const some = requests.slice(at, at + PIPELINE_REQUESTS);
-          const replies = await this.#ask(connection, some, copiesFor);
-          isRight ||= replies.some((reply) => !isError(reply));
+          await this.#askSparingly(connection, some, copiesFor, refused);
+          isRight ||= some.some((words) => !refused.has(words));
         }
       }
+    }
     connection.close();
     if (!isRight) this.neverRight.push(spec.name);
     await this.#expectHealthy(spec);
   }
 
-  async #ask(
+  /**
+   * Leaves out the copies after a request that was `refused` on the last size, and updates that set. If such a request succeeds
+   * now, all are sent again with their copies. So each request meets an unchanged sample.
+   */
+  async #askSparingly(
     connection: RawConnection,
     requests: readonly (readonly Word[])[],
     copiesFor: (words: readonly Word[]) => Words[],
+    refused: Set<readonly Word[]>,
+  ): Promise<void> {
+    const all = requests.map(copiesFor);
+    const needed = all.map((copies, at) =>
+      refused.has(requests[at - 1]!) && Bun.deepEquals(copies, all[at - 1]) ? [] : copies,
+    );
+    let replies = await this.#ask(connection, requests, needed);
+    if (needed.some((copies, at) => copies !== all[at] && !isError(replies[at - 1])))
+      replies = await this.#ask(connection, requests, all);
+    for (const [at, words] of requests.entries())
+      if (isError(replies[at])) refused.add(words);
+      else refused.delete(words);
+    this.requests += requests.length;
+  }
+
+  async #ask(
+    connection: RawConnection,
+    requests: readonly (readonly Word[])[],
+    copies: readonly Words[][],
   ): Promise<ReplyValue[]> {
     const texts = requests.map((words) => this.#samples.textsOf(words, KEY, OTHER));
-    const groups = requests.map((words, at) => [...copiesFor(words), ...this.#route(texts[at]!)]);
+    const groups = requests.map((_, at) => [...copies[at]!, ...this.#route(texts[at]!)]);
     connection.send(Buffer.concat(groups.flat().map(encodeRequest)));
     const replies: ReplyValue[] = [];
-    for (const [at, group] of groups.entries()) {
+    for (const [at, group] of groups.entries())
       for (const _ of group) replies[at] = await this.#nextReply(connection, texts.slice(at));
-      this.requests++;
-    }
     return replies;
   }
 

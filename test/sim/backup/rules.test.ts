@@ -1,4 +1,4 @@
-/** A few seeds of rules-run.ts. test/backup/rules.long.ts has 200, and the bugs that they must find. */
+/** A few seeds of rules-run.ts. test/backup/rules.long.ts has 200, and rules-bugs.long.ts the bugs that they must find. */
 import { expect, test } from "bun:test";
 import { runRules } from "./rules-run.ts";
 

@@ -1,0 +1,8 @@
+/** The preloads that are part of the compiled program (compiled-main.ts), by file name. Any other preload runs dkv from its source. */
+export const PRELOADS: Readonly<Record<string, () => Promise<unknown>>> = {
+  "failing-store.ts": () => import("./failing-store.ts"),
+  "held-moves.ts": () => import("../scale/held-moves.ts"),
+  "long-turn.ts": () => import("../cluster/node/long-turn.ts"),
+  "small-disk.ts": () => import("./small-disk.ts"),
+  "wide-moves.ts": () => import("../scale/wide-moves.ts"),
+};
