@@ -39,8 +39,8 @@ const TIMEOUT = "--timeout=300000";
 
 /** Slow files start first, or one of them ends the run beside an idle core. A file without an entry counts as slow. */
 const TIMINGS = `--timings=${TIMINGS_FILE}`;
-/** Many tests wait for processes: four files at a time keep two cores busy. */
-const TOGETHER = [TIMEOUT, TIMINGS, "--parallel=4"];
+/** Many tests wait for processes: three files at a time keep two cores busy. */
+const TOGETHER = [TIMEOUT, TIMINGS, "--parallel=3"];
 /** With --isolate, test/support/setup.ts runs for each file. */
 const ALONE = [TIMEOUT, "--isolate"];
 const SIMULATED = ["--timeout=3600000", TIMINGS, "--parallel=2"];

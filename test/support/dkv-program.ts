@@ -14,12 +14,14 @@ const MAIN = join(import.meta.dirname, "..", "..", "src", "main.ts");
 /** These are about the memory of a process or about its JIT, so they need the runtime that users have. Others run much Lua, which is slow without a JIT. */
 export const NEVER_COMPILED = [
   "test/app/warm-up/rehearsal.long.ts",
+  "test/backup/archiver-server.long.ts",
   "test/cluster/node/wide-units.long.ts",
   "test/commands/generated/extreme-arguments.long.ts",
   "test/e2e/changed-maxmemory.long.ts",
   "test/e2e/held-bytes.long.ts",
   "test/e2e/long-data.long.ts",
   "test/e2e/waiting-clients.long.ts",
+  "test/execution/boundary.long.ts",
   "test/execution/lua/differential.long.ts",
   "test/execution/lua/held-processes.long.ts",
   "test/execution/lua/held.long.ts",

@@ -1,4 +1,4 @@
-/** A few short seeds of the scenario "backup". test/backup/simulation.long.ts has more, and the bugs that it must find. */
+/** A few short seeds of the scenario "backup". test/backup/simulation.long.ts has more, and simulation-bugs.long.ts the bugs that it must find. */
 import { expect, test } from "bun:test";
 import { backupScenario } from "./cluster-scenario.ts";
 
