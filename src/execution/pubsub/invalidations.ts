@@ -10,7 +10,9 @@ import { type InvalidKeys, RecentReads } from "./tracker.ts";
 /** Long enough for a client to have handled the packet before. */
 const REPEAT_MS = 10;
 /** A busy client reads the first repetition together with the reply, and misses both. */
-const LAST_REPEAT_MS = 1000;
+const SECOND_REPEAT_MS = 1000;
+/** A client that has sent nothing in that time may have stalled, and may read both repetitions together with the reply. */
+const SILENT_REPEAT_MS = 10_000;
 /** A client has handled a reply this long after it was sent. */
 const READ_PERIOD_MS = 500;
 /** Keys in one repeated message. */
@@ -60,7 +62,7 @@ export function sendAhead(clock: Clock, client: Client, keys: InvalidKeys): bool
 }
 
 /**
- * Invalidates the keys twice more, after the replies that are still to come have left. node-redis empties its cache when a connection ends.
+ * Invalidates the keys again, after the replies that are still to come have left. node-redis empties its cache when a connection ends.
  * After that it misses an invalidation that arrives in one packet with the reply to an earlier read, and would keep the value for ever.
  */
 export function repeatInvalidation(
@@ -85,43 +87,53 @@ export function repeatInvalidation(
     }
     for (const key of due) tracker.repeated!.delete(key);
     tracker.repeating.add(due);
-    awaitReplies(client.outbox.position, due);
+    awaitReplies(markReplies(client), due);
   };
-  const awaitReplies = (end: number, due: ReadonlySet<string>): void => {
-    if (client.outbox.hasSent(end)) later(() => repeat(due));
-    else later(() => awaitReplies(end, due));
+  const awaitReplies = (haveLeft: () => boolean, due: ReadonlySet<string>): void => {
+    if (haveLeft()) later(() => repeat(due));
+    else later(() => awaitReplies(haveLeft, due));
   };
   const repeat = (due: ReadonlySet<string>): void => {
-    sendInvalidation(parts, client, [...due]);
+    const { lastActiveMs } = client;
+    const send = () => sendInvalidation(parts, client, [...due]);
+    send();
     later(() => {
       tracker.repeating.delete(due);
-      sendInvalidation(parts, client, [...due]);
-    }, LAST_REPEAT_MS);
+      send();
+      if (client.lastActiveMs === lastActiveMs) later(send, SILENT_REPEAT_MS);
+    }, SECOND_REPEAT_MS);
     begin();
   };
   later(begin);
 }
 
+/** Returns a test of whether the replies that are due now have left. A hole takes no bytes, so the position alone does not tell. */
+function markReplies({ outbox, reply }: Client): () => boolean {
+  const [end, holeCount] = [outbox.position, reply.holeCount];
+  return () => {
+    const unsentHoles = reply.pieces.filter(({ hole }) => hole !== "none").length;
+    return outbox.hasSent(end) && reply.holeCount - unsentHoles >= holeCount;
+  };
+}
+
 /** Notes the keys of a read if the client is one that can miss their invalidation: see repeatInvalidation(). */
 export function noteRead(clock: Clock, client: Client, keys: readonly string[]): void {
-  const { tracker, outbox, reply } = client;
+  const { tracker } = client;
   if (tracker?.options.redirect !== 0 || !client.libraryName.startsWith("node-redis")) return;
   const reads = tracker.recentReads ?? new RecentReads();
   for (const key of counted(keys)) reads.add(key);
   if (reads === tracker.recentReads) return;
   tracker.recentReads = reads;
   // A period lasts until the replies that were due at its start have left, and then some time more.
-  const beginPeriod = (end = outbox.position, holeCount = reply.holeCount): void => {
-    const unsentHoles = reply.pieces.filter(({ hole }) => hole !== "none").length;
-    const haveLeft = outbox.hasSent(end) && reply.holeCount - unsentHoles >= holeCount;
+  const beginPeriod = (haveLeft: () => boolean): void => {
+    const isLastWait = haveLeft();
     clock.after(READ_PERIOD_MS, () => {
-      if (haveLeft) reads.endPeriod();
+      if (isLastWait) reads.endPeriod();
       if (reads.isEmpty || client.tracker !== tracker) tracker.recentReads = undefined;
-      else if (haveLeft) beginPeriod();
-      else beginPeriod(end, holeCount);
+      else beginPeriod(isLastWait ? markReplies(client) : haveLeft);
     });
   };
-  beginPeriod(0, 0);
+  beginPeriod(() => true);
 }
 
 /** Encodes keys for another node: an array in RESP, or no bytes for all keys. */

@@ -25,8 +25,8 @@ export class NodeRedisClient implements ClusterClient {
   readonly #library: Library;
   readonly #send: Send;
   readonly #connected: Promise<unknown>;
-  /** Reads under way. The cache gives their replies to later reads of the same key. */
-  readonly #reading: string[] = [];
+  /** Reads under way, with their keys. The cache gives their replies to later reads of the same key. */
+  readonly #reading = new Map<Promise<unknown>, string>();
 
   private constructor(library: Library, send: Send) {
     this.#library = library;
@@ -50,6 +50,8 @@ export class NodeRedisClient implements ClusterClient {
   async call(words: readonly string[], notes: CallNotes): Promise<ReplyValue> {
     await this.#connected;
     if (isRead(words)) return await this.#read(words[1]!, notes);
+    // The user has given up these reads. The library can miss all invalidations in the packet that has both replies.
+    await Promise.allSettled(this.#readsOf(words));
     return (await this.#send([...words])) as ReplyValue;
   }
 
@@ -73,16 +75,21 @@ export class NodeRedisClient implements ClusterClient {
     return this.#library.clientSideCache as BasicClientSideCache | undefined;
   }
 
+  #readsOf(keys: readonly string[]): Promise<unknown>[] {
+    return [...this.#reading].filter(([, key]) => keys.includes(key)).map(([read]) => read);
+  }
+
   async #read(key: string, notes: CallNotes): Promise<ReplyValue> {
     const cache = this.#cache;
     if (cache === undefined) return await this.#library.get(key);
-    const isShared = this.#reading.includes(key);
+    const isShared = this.#readsOf([key]).length > 0;
     const { hitCount } = cache.stats();
-    this.#reading.push(key);
+    const read = this.#library.get(key);
+    this.#reading.set(read, key);
     try {
-      return await this.#library.get(key);
+      return await read;
     } finally {
-      this.#reading.splice(this.#reading.indexOf(key), 1);
+      this.#reading.delete(read);
       notes.isCached = isShared || cache.stats().hitCount > hitCount;
     }
   }

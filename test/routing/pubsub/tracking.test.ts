@@ -148,9 +148,11 @@ async function makeOtherOld(): Promise<void> {
 }
 
 /** Makes a repeated invalidation take minutes. */
-function delayRepetitions(): Disposable {
+const delayRepetitions = () => scaleTime(0.0001);
+
+function scaleTime(speed: number): Disposable {
   const { clock } = lab.cluster;
-  clock.speed = 0.0001;
+  clock.speed = speed;
   return {
     [Symbol.dispose]: () => {
       clock.speed = 1;
@@ -229,6 +231,38 @@ test.each(["SET", "FLUSHALL"])(
     await until("the cache has dropped the key", () => client.clientSideCache!.size() === 0);
   },
 );
+
+test("repetitions wait for a forwarded reply, though their timer is due before the invalidation has its place", async () => {
+  const socket = { host: "127.0.0.1", port: lab.writer.port };
+  const client = await createClient({ socket, RESP: 3, clientSideCache: {} }).connect();
+  using _ = { [Symbol.dispose]: () => client.destroy() };
+  const far = await lab.connect(lab.other);
+  await far.ask("CLIENT PAUSE 60000 WRITE");
+  const replies = Promise.all([client.set(lab.there, "old"), client.get(lab.there)]);
+  const { tracking, broker } = lab.writer.server.context;
+  await until("the read is forwarded", () => tracking.table.size > 0);
+  client.clientSideCache!.onError();
+  const { tracker } = [...lab.writer.server.clientSessions].findLast((each) => each.tracker)!;
+  const endOfTurn = spyOn(broker.deliveries, "sendAll").mockImplementation(() => undefined);
+  tracking.onChangeElsewhere(lab.there);
+  await until("the repetition has begun", () => tracker!.repeating.size > 0);
+  endOfTurn.mockRestore();
+  broker.deliveries.sendAll();
+  await Bun.sleep(1200);
+  const isWaiting = tracker!.awaitsRepetition(lab.there);
+  await far.ask("CLIENT UNPAUSE");
+  expect(await replies).toEqual(["OK", "old"]);
+  expect(isWaiting).toBe(true);
+  await until("the cache has dropped the key", () => client.clientSideCache!.size() === 0);
+});
+
+test("a client that was silent through both repetitions gets a third one", async () => {
+  await makeOtherOld();
+  const reader = await cache(lab.writer);
+  using _ = scaleTime(20);
+  await reader.ask(`GET ${lab.there}`);
+  expect(await reader.pushes(4)).toEqual(Array(4).fill(`invalidate ${lab.there}`));
+});
 
 test("node-redis gets one invalidation for a key that it has read some time ago", async () => {
   const reader = await cache(lab.writer, "CLIENT SETINFO LIB-NAME node-redis", `GET ${lab.here}`);
