@@ -31,6 +31,7 @@ const IS_LOCKED = /\block(ed)?\b/i;
  * Programs that tests or benchmarks start. `usedFor`: where their absence is reported, because what needs them skips
  * itself. `installedFor`: where they are installed if that is allowed. Debian starts a server that it installs, so
  * redis-server's own package never is: see nameRedisServer(). `directory`: where to look instead of the PATH.
+ * `substitute`: a program that serves if this one cannot be installed.
  */
 const NEEDS = [
   {
@@ -63,6 +64,7 @@ const NEEDS = [
   },
   {
     program: "chromium-headless-shell",
+    substitute: "chromium",
     debian: "chromium-headless-shell",
     usedFor: ["test"],
     installedFor: ["test"],
@@ -316,7 +318,9 @@ export function installNeeds(purpose) {
     aptGet(["install", "-y", "--no-install-recommends", ...packages]);
     nameRedisServer();
   }
-  const absent = missing.filter(isMissing);
+  const absent = missing.filter(
+    (need) => isMissing(need) && isMissing({ ...need, program: need.substitute ?? need.program }),
+  );
   for (const need of absent) {
     say(`dkv: no ${need.program} (Debian: ${need.debian}), so this is skipped: ${need.skips}`);
   }
