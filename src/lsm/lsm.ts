@@ -236,13 +236,13 @@ export class Lsm {
   }
 
   get info(): LsmInfo {
-    const { levels } = this.#tables.state;
+    const { levels } = this.#tables.version;
     const cache = this.#tables.cache.counters;
     return {
-      levels: levels.map((tables) => ({
+      levels: levels.map(({ tables, bytes, recordCount }) => ({
         tables: tables.length,
-        bytes: tables.reduce((sum, table) => sum + table.bytes, 0),
-        records: tables.reduce((sum, table) => sum + table.recordCount, 0),
+        bytes,
+        records: recordCount,
       })),
       plainBytes: this.#tables.version.plainBytes,
       ...this.#compactor.counters,
@@ -264,9 +264,14 @@ export class Lsm {
     return this.#tables.state.levels.flat();
   }
 
+  /** The tables in which something expires. */
+  get expiringTables(): readonly TableMeta[] {
+    return this.#tables.version.levels.flatMap((level) => level.expiring);
+  }
+
   /** Records in tables that carry an expiry, for statistics. O(tables). */
   expiring(nowMs: number): ExpirySummary {
-    return summarizeExpiry(this.tables, nowMs);
+    return summarizeExpiry(this.expiringTables, nowMs);
   }
 
   /**

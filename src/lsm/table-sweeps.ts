@@ -70,8 +70,8 @@ export class TableSweeps {
 
   /** Returns more keys that have expired by `clockMs`; undefined if all have been reported. One call at a time. */
   next(clockMs: number): Promise<FoundKeys> | undefined {
-    const expiring = this.#tables.state.levels
-      .flat()
+    const expiring = this.#tables.version.levels
+      .flatMap((level) => level.expiring)
       .filter((table) => table.expiringCount > 0 || this.#dueOf(table) > 0);
     const due = expiring.filter((table) => this.#dueOf(table) <= clockMs);
     if (due.length === 0) return undefined;

@@ -21,9 +21,14 @@
  * Levels and jobs are measured before compression, dead shares and room on the disk after it.
  */
 
-import { LEVEL_COUNT, overlaps, type TableMeta, totalBytes } from "../manifest/version-edit.ts";
+import {
+  firstTableFrom,
+  LEVEL_COUNT,
+  overlaps,
+  type TableMeta,
+  totalBytes,
+} from "../manifest/version-edit.ts";
 import { plainBytes, totalPlainBytes } from "../versions/plain-bytes.ts";
-import { firstTableFrom } from "../versions/run-iterator.ts";
 import {
   type CompactionPick,
   inputsOf,
@@ -122,6 +127,7 @@ function pickLevel0(input: PickerInput, base: number): CompactionPick | undefine
   let best: { group: TableMeta[]; lower: TableMeta[]; depth: number } | undefined;
   for (const group of overlapGroups(levels[0]!)) {
     const depth = level0Depth(group);
+    if (depth < Math.min(tuning.level0Trigger, tuning.level0DepthMax)) continue;
     if (best !== undefined && depth <= best.depth) continue;
     const lower = spanned(levels[base]!, group);
     if ([...group, ...lower].some(input.isBlocked)) continue;

@@ -263,7 +263,7 @@ export class Compactor {
     const goal = this.#reclaiming;
     if (goal === undefined) return undefined;
     const input = this.#pickerInput();
-    const isMet = totalBytes(input.levels.flat()) <= goal.bytes;
+    const isMet = this.#options.tables.version.bytes <= goal.bytes;
     const picked = isMet ? undefined : pickReclaimed(input, goal);
     if (picked === undefined) goal.done();
     return picked;
@@ -483,7 +483,9 @@ export class Compactor {
         (deletion) =>
           // Older records may still come from memory until then.
           deletion.sequence < state.flushedSequence &&
-          state.levels.flat().every((table) => this.#hiddenRecords(table, [deletion]) === 0),
+          state.levels.every((tables) =>
+            tables.every((table) => this.#hiddenRecords(table, [deletion]) === 0),
+          ),
       )
       .map((deletion) => deletion.sequence);
   }
@@ -605,7 +607,8 @@ function tablesBelow(
 }
 
 function holdsAll(state: VersionState, level: number, tables: readonly TableMeta[]): boolean {
-  const ids = new Set(state.levels[level]!.map((table) => table.id));
+  const all = state.levels[level]!;
+  const ids = new Set((level === 0 ? all : spanned(all, tables)).map((table) => table.id));
   return tables.every((table) => ids.has(table.id));
 }
 

@@ -5,7 +5,7 @@
  */
 
 import type { TableMeta } from "../manifest/version-edit.ts";
-import { totalBytes } from "../manifest/version-edit.ts";
+import { sharedEnds, totalBytes } from "../manifest/version-edit.ts";
 import type { ReplacedList, ReplacedPart } from "../table/replaced-bytes.ts";
 
 /** Merged tables of which the successors are known: those that a flush may name which began before the merge ended. */
@@ -135,14 +135,10 @@ export class DeadBytes {
   }
 }
 
-/** Returns `tables` without the start and the end that they share with `others`. An edit changes few tables, which are neighbours. */
+/** Returns `tables` without the start and the end that they share with `others`. */
 function differing(tables: readonly TableMeta[], others: readonly TableMeta[]): TableMeta[] {
-  const shift = others.length - tables.length;
-  let start = 0;
-  let end = tables.length;
-  while (start < end && tables[start] === others[start]) start++;
-  while (end > start && tables[end - 1] === others[end - 1 + shift]) end--;
-  return tables.slice(start, end);
+  const { head, tail } = sharedEnds(tables, others);
+  return tables.slice(head, tables.length - tail);
 }
 
 function add(sums: Map<number, number>, id: number, bytes: number): void {

@@ -120,9 +120,8 @@ export class FarParts {
       this.#version = version;
       this.#owners = new Map();
       for (const owner of before.values()) owner.bytes = 0;
-      for (const [name, , bytes] of version.state.levels
-        .flat()
-        .flatMap((each) => this.#listOf(each))) {
+      const tables = version.levels.flatMap((level) => level.withFarParts);
+      for (const [name, , bytes] of tables.flatMap((each) => this.#listOf(each))) {
         const owner = this.#owners.get(name) ?? before.get(name) ?? this.#newOwner(name);
         owner.bytes += bytes;
         this.#owners.set(name, owner);

@@ -1,7 +1,6 @@
 /** Measures of the levels: their aims, the depth of level 0, and the work that merges have before them. Pure functions. */
-import { LEVEL_COUNT, spanOf, type TableMeta } from "../manifest/version-edit.ts";
+import { firstTableFrom, LEVEL_COUNT, spanOf, type TableMeta } from "../manifest/version-edit.ts";
 import { totalPlainBytes } from "../versions/plain-bytes.ts";
-import { firstTableFrom } from "../versions/run-iterator.ts";
 import type { PickerTuning } from "./compaction-pick.ts";
 
 type Levels = readonly (readonly TableMeta[])[];

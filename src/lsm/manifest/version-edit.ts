@@ -137,26 +137,31 @@ export function snapshotEdit(state: VersionState): VersionEdit {
   };
 }
 
-/** The state after `edit`, or why the edit does not fit the state. */
+/** The state after `edit`, or why the edit does not fit the state. A level that the edit leaves alone stays the same array. */
 export function applyEdit(state: VersionState, edit: VersionEdit): VersionState | string {
   const removed = new Set(edit.removed);
-  const levels: TableMeta[][] = [];
-  for (const tables of state.levels) {
-    levels.push(tables.filter((table) => !removed.delete(table.id)));
-  }
+  const named = new Set([...removed, ...edit.added.map(({ table }) => table.id)]);
+  const ids = new Set<number>();
+  const levels = state.levels.map((tables) => {
+    const kept = tables.filter(({ id }) => {
+      if (!named.has(id)) return true;
+      if (!removed.delete(id)) ids.add(id);
+      return ids.has(id);
+    });
+    return kept.length === tables.length ? tables : kept;
+  });
   if (removed.size !== 0) return `removes table ${[...removed][0]}, which is not there`;
-  const addedIds = new Set(edit.added.map(({ table }) => table.id));
-  const ids = new Set(
-    levels.flatMap((tables) => tables.filter(({ id }) => addedIds.has(id))).map(({ id }) => id),
-  );
-  for (const { level, table } of edit.added) {
+  for (const { table } of edit.added) {
     if (ids.has(table.id)) return `adds table ${table.id} twice`;
     ids.add(table.id);
-    levels[level]!.push(table);
   }
-  for (let level = 0; level < LEVEL_COUNT; level++) {
-    const problem = level === 0 ? orderLevel0(levels[0]!) : orderLevel(levels[level]!);
-    if (problem !== undefined) return `level ${level}: ${problem}`;
+  for (const [level, entries] of Map.groupBy(edit.added, (entry) => entry.level)) {
+    const added = entries.map(({ table }) => table);
+    const tables =
+      added.map(describeProblem).find((problem) => problem !== undefined) ??
+      (level === 0 ? addToLevel0 : addToRun)(levels[level]!, added);
+    if (typeof tables === "string") return `level ${level}: ${tables}`;
+    levels[level] = tables;
   }
   const flushedSequence = edit.flushedSequence ?? state.flushedSequence;
   if (flushedSequence < state.flushedSequence) return "moves the flushed sequence back";
@@ -184,21 +189,29 @@ function applyRangeDeletions(
   return [...bySequence.values()].sort((a, b) => a.sequence - b.sequence);
 }
 
-function orderLevel0(tables: TableMeta[]): string | undefined {
-  tables.sort((a, b) => b.maxSequence - a.maxSequence || b.id - a.id);
-  return tables.map(describeProblem).find((problem) => problem !== undefined);
+function addToLevel0(tables: readonly TableMeta[], added: readonly TableMeta[]): TableMeta[] {
+  return [...tables, ...added].sort((a, b) => b.maxSequence - a.maxSequence || b.id - a.id);
 }
 
-function orderLevel(tables: TableMeta[]): string | undefined {
-  tables.sort((a, b) => a.minPosition - b.minPosition);
-  for (let i = 0; i < tables.length; i++) {
-    const problem = describeProblem(tables[i]!);
-    if (problem !== undefined) return problem;
-    if (i > 0 && tables[i - 1]!.maxPosition >= tables[i]!.minPosition) {
-      return `tables ${tables[i - 1]!.id} and ${tables[i]!.id} overlap`;
-    }
-  }
-  return undefined;
+/** Returns the new run, or the tables that overlap. Orders and checks only the part that `added` spans. */
+function addToRun(run: readonly TableMeta[], added: readonly TableMeta[]): TableMeta[] | string {
+  const { minPosition, maxPosition } = spanOf(added);
+  const start = firstTableFrom(run, minPosition);
+  const end = firstTableFrom(run, maxPosition) + 1;
+  const part = [...run.slice(start, end), ...added].sort((a, b) => a.minPosition - b.minPosition);
+  const at = part.findIndex((table, index) => index > 0 && overlaps(part[index - 1]!, table));
+  if (at > 0) return `tables ${part[at - 1]!.id} and ${part[at]!.id} overlap`;
+  return run.slice(0, start).concat(part, run.slice(end));
+}
+
+/** Returns the numbers of tables that two lists share at their start and at their end. An edit changes few tables, which are neighbours. */
+export function sharedEnds(a: readonly TableMeta[], b: readonly TableMeta[]) {
+  if (a === b) return { head: a.length, tail: 0 };
+  const count = Math.min(a.length, b.length);
+  let [head, tail] = [0, 0];
+  while (head < count && a[head] === b[head]) head++;
+  while (head + tail < count && a[a.length - 1 - tail] === b[b.length - 1 - tail]) tail++;
+  return { head, tail };
 }
 
 function describeProblem(table: TableMeta): string | undefined {
@@ -208,13 +221,25 @@ function describeProblem(table: TableMeta): string | undefined {
   return undefined;
 }
 
+/** Index of the first table of a run that ends at or behind `position`. */
+export function firstTableFrom(tables: readonly TableMeta[], position: number): number {
+  let low = 0;
+  let high = tables.length;
+  while (low < high) {
+    const middle = (low + high) >>> 1;
+    if (tables[middle]!.maxPosition < position) low = middle + 1;
+    else high = middle;
+  }
+  return low;
+}
+
 export type Span = Pick<TableMeta, "minPosition" | "maxPosition">;
 
 /** Returns the first and the last position of some tables. */
 export function spanOf(tables: readonly Span[]): Span {
   return {
-    minPosition: Math.min(...tables.map((table) => table.minPosition)),
-    maxPosition: Math.max(...tables.map((table) => table.maxPosition)),
+    minPosition: tables.reduce((min, table) => Math.min(min, table.minPosition), Infinity),
+    maxPosition: tables.reduce((max, table) => Math.max(max, table.maxPosition), -Infinity),
   };
 }
 

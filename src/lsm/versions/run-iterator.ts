@@ -3,7 +3,7 @@
  */
 import type { RecordIterator } from "../keys/iterator.ts";
 import { type KeyQuery, RecordView } from "../keys/order-key.ts";
-import type { TableMeta } from "../manifest/version-edit.ts";
+import { firstTableFrom, type TableMeta } from "../manifest/version-edit.ts";
 
 const NOTHING = new RecordView();
 
@@ -59,16 +59,4 @@ export class RunIterator implements RecordIterator {
       this.#at++;
     }
   }
-}
-
-/** Index of the first table of a run that ends at or behind `position`. */
-export function firstTableFrom(tables: readonly TableMeta[], position: number): number {
-  let low = 0;
-  let high = tables.length;
-  while (low < high) {
-    const middle = (low + high) >>> 1;
-    if (tables[middle]!.maxPosition < position) low = middle + 1;
-    else high = middle;
-  }
-  return low;
 }

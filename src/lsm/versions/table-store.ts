@@ -59,6 +59,8 @@ export class TableStore {
   readonly suspects = new Set<number>();
   readonly #options: TableStoreOptions;
   readonly #files: OpenFiles;
+  /** The tables of the current version, by id. */
+  readonly #handles = new Map<number, TableHandle>();
   /** See ManifestContent. */
   readonly lostEdit: CorruptionError | undefined;
   readonly #foundManifestId: number;
@@ -96,7 +98,7 @@ export class TableStore {
     this.lostEdit = found?.lostEdit;
     const isGone = ({ id }: TableMeta) => !fileSystem.exists(tablePath(directory, id));
     if (this.lostEdit !== undefined && state.levels.flat().some(isGone)) throw this.lostEdit;
-    const handles = new Map<number, TableHandle>();
+    const handles = this.#handles;
     for (const table of state.levels.flat()) handles.set(table.id, this.#open(table));
     this.#version = new Version(state, handles);
     this.pace.tableBytes = this.#version.bytes;
@@ -196,8 +198,7 @@ export class TableStore {
     const edit = { ...partial, nextTableId: this.#nextTableId };
     const state = applyEdit(before.state, edit);
     if (typeof state === "string") assert(false, `an edit does not fit: ${state}`);
-    const handles = new Map(before.handles);
-    for (const id of edit.removed) handles.delete(id);
+    const added = new Map<number, TableHandle>();
     let openedBytes = 0;
     for (const { table } of edit.added) {
       if (openedBytes >= OPENED_BYTES_MAX) {
@@ -207,13 +208,17 @@ export class TableStore {
       const moved = before.handles.get(table.id);
       const handle = moved ?? this.#open(table);
       if (moved === undefined) openedBytes += plainBytesOf(handle.reader.properties);
-      handles.set(table.id, handle);
+      added.set(table.id, handle);
     }
     assert(this.#manifest !== undefined, "an edit before begin()");
     await this.#manifest.append(edit, state);
-    this.#version = new Version(state, handles);
+    const handles = this.#handles;
+    const unused = edit.removed.filter((id) => !added.has(id)).map((id) => handles.get(id)!);
+    for (const id of edit.removed) handles.delete(id);
+    for (const [id, handle] of added) handles.set(id, handle);
+    this.#version = new Version(state, handles, before);
     this.pace.tableBytes = this.#version.bytes;
-    for (const id of edit.removed) if (!handles.has(id)) before.handles.get(id)!.release();
+    for (const handle of unused) handle.release();
     this.#options.onInstalled();
     return true;
   }

@@ -11,14 +11,9 @@ import { assert } from "../../base/assert.ts";
 import type { NameSearch } from "../keys/iterator.ts";
 import { MergingIterator } from "../keys/merging-iterator.ts";
 import { type KeyQuery, positionOf, type RecordView } from "../keys/order-key.ts";
-import {
-  level0Runs,
-  type TableMeta,
-  totalBytes,
-  type VersionState,
-} from "../manifest/version-edit.ts";
-import { plainBytesOf } from "../table/table-format.ts";
+import { level0Runs, type TableMeta, type VersionState } from "../manifest/version-edit.ts";
 import { FindStatus, type TableReader } from "../table/table-reader.ts";
+import { OpenLevel } from "./open-level.ts";
 import { RunIterator } from "./run-iterator.ts";
 
 /** One open table. Created with one user: the version. */
@@ -49,37 +44,35 @@ export class Version {
   /** Sum of the sizes of the tables. */
   readonly bytes: number;
   /** The same before compression. */
-  readonly plainBytes: number = 0;
+  readonly plainBytes: number;
+  readonly levels: readonly OpenLevel[];
+  /** All versions share this map, which has the tables of the current one. */
   readonly handles: ReadonlyMap<number, TableHandle>;
   /** The table in which find() has last met a cold block. */
   coldReader: TableReader | undefined = undefined;
   /** Runs of tables in position order that do not overlap, newest first: flushes, then the levels below. */
-  readonly #runs: (readonly TableMeta[])[];
+  readonly #runs: OpenLevel[];
   /** The runs without tables that hold only parts. Made for the first scan. */
   #runsWithKeys: (readonly TableMeta[])[] | undefined = undefined;
-  readonly #readers: TableReader[][];
-  readonly #minPositions: Float64Array[];
-  readonly #maxPositions: Float64Array[];
 
   /** REQUIRES: a handle for every table of the state. */
-  constructor(state: VersionState, handles: ReadonlyMap<number, TableHandle>) {
+  constructor(state: VersionState, handles: ReadonlyMap<number, TableHandle>, before?: Version) {
     this.state = state;
-    this.bytes = state.levels.reduce((sum, tables) => sum + totalBytes(tables), 0);
     this.handles = handles;
-    for (const { reader } of handles.values()) this.plainBytes += plainBytesOf(reader.properties);
+    const readerOf = (table: TableMeta) => this.reader(table);
+    this.levels = state.levels.map((tables, level) => {
+      const old = before?.levels[level];
+      return old?.tables === tables ? old : new OpenLevel(tables, readerOf, old);
+    });
+    this.bytes = this.levels.reduce((sum, level) => sum + level.bytes, 0);
+    this.plainBytes = this.levels.reduce((sum, level) => sum + level.plainBytes, 0);
     this.#runs = [
-      ...level0Runs(state.levels[0]!),
-      ...state.levels.slice(1).filter((tables) => tables.length > 0),
+      ...level0Runs(state.levels[0]!).map((run) => new OpenLevel(run, readerOf)),
+      ...this.levels.slice(1).filter(({ tables }) => tables.length > 0),
     ];
-    this.#readers = this.#runs.map((run) => run.map((table) => this.reader(table)));
-    this.#minPositions = this.#runs.map(
-      (run) => new Float64Array(run.map((table) => table.minPosition)),
-    );
-    this.#maxPositions = this.#runs.map(
-      (run) => new Float64Array(run.map((table) => table.maxPosition)),
-    );
   }
 
+  /** REQUIRES: the current version has the table. */
   reader(table: TableMeta): TableReader {
     return this.handles.get(table.id)!.reader;
   }
@@ -92,7 +85,7 @@ export class Version {
     const { slot, hash } = query;
     const position = positionOf(slot, hash);
     for (let run = 0; run < this.#runs.length; run++) {
-      const reader = this.#tableAt(run, position);
+      const reader = this.#runs[run]!.tableAt(position);
       if (reader === undefined || !reader.mayHold(query)) continue;
       const status = reader.find(query, into);
       if (status === FindStatus.COLD) this.coldReader = reader;
@@ -106,7 +99,7 @@ export class Version {
     const position = positionOf(query.slot, query.hash);
     const readers: TableReader[] = [];
     for (let run = 0; run < this.#runs.length; run++) {
-      const reader = this.#tableAt(run, position);
+      const reader = this.#runs[run]!.tableAt(position);
       if (reader !== undefined) readers.push(reader);
     }
     return readers.filter((reader) => reader.mayHold(query));
@@ -118,9 +111,9 @@ export class Version {
    */
   iterator(isLeftOut?: (table: TableMeta) => boolean, names?: NameSearch): MergingIterator {
     this.#runsWithKeys ??= this.#runs.map((run) =>
-      run.filter((table) => this.reader(table).properties.keyCount > 0),
+      run.tables.filter((table) => this.reader(table).properties.keyCount > 0),
     );
-    const all = names === undefined ? this.#runs : this.#runsWithKeys;
+    const all = names === undefined ? this.#runs.map(({ tables }) => tables) : this.#runsWithKeys;
     const runs =
       isLeftOut === undefined ? all : all.map((run) => run.filter((table) => !isLeftOut(table)));
     // SCAN reads through the cache, a block at a time.
@@ -128,19 +121,5 @@ export class Version {
     return new MergingIterator(
       runs.map((run) => new RunIterator(run, (table) => this.reader(table).iterator(options))),
     );
-  }
-
-  /** The table of a run that spans a position. */
-  #tableAt(run: number, position: number): TableReader | undefined {
-    const max = this.#maxPositions[run]!;
-    let low = 0;
-    let high = max.length;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      if (max[middle]! < position) low = middle + 1;
-      else high = middle;
-    }
-    if (low === max.length || this.#minPositions[run]![low]! > position) return undefined;
-    return this.#readers[run]![low];
   }
 }

@@ -67,7 +67,7 @@ function sampleSegment(
 
 export function estimateExpiring(parts: Parts, nowMs: number): ExpiryEstimate {
   const estimate = { keys: new Float64Array(SPACE_COUNT), leftMs: new Float64Array(SPACE_COUNT) };
-  const bySpace = Map.groupBy(parts.lsm.tables, (table) =>
+  const bySpace = Map.groupBy(parts.lsm.expiringTables, (table) =>
     spaceOfSlot(slotOfPosition(table.minPosition)),
   );
   for (const [space, tables] of bySpace) {

@@ -77,7 +77,7 @@ export class DiskSpace {
       number,
       bytes: writtenEnd,
     }));
-    this.hold("export", { tables: this.#liveTables, logFiles, onShortOfRoom });
+    this.hold("export", { tables: this.#parts.lsm.tables, logFiles, onShortOfRoom });
   }
 
   /** True while a merge would leave its input on the disk for a copy. */
@@ -186,16 +186,10 @@ export class DiskSpace {
       for (const { number, bytes } of this.#holds[holder]?.logFiles ?? [])
         if (number < this.#parts.log.segments[0]!.number) this.#mergedBytes[holder] += bytes;
       for (const { id, bytes } of this.#holds[holder]?.tables ?? []) {
-        counted ??= new Set(this.#liveTables.map((table) => table.id));
+        counted ??= new Set(this.#parts.lsm.tables.map((table) => table.id));
         if (!counted.has(id)) this.#mergedBytes[holder] += bytes;
         counted.add(id);
       }
     }
-  }
-
-  get #liveTables(): TableHold["tables"] {
-    const { state, release } = this.#parts.lsm.snapshot();
-    release();
-    return state.levels.flat();
   }
 }
