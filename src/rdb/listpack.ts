@@ -23,6 +23,7 @@ const END = 0xff;
 /** Encoding and length of an element, and the end. */
 const OVERHEAD_BYTES_MAX = 16;
 const BUFFER_BYTES = 1024;
+const NO_BYTES = Buffer.alloc(0);
 const INTEGER_BYTES = [2, 3, 4, 8];
 
 /** How many bytes tell the length of an element. Redis takes one more for 16383, and for 2097151 … */
@@ -66,7 +67,7 @@ export function* readListpack(bytes: Buffer): Generator<Buffer> {
 }
 
 export class ListpackWriter {
-  #bytes = Buffer.allocUnsafe(BUFFER_BYTES);
+  #bytes = NO_BYTES;
   #length = HEADER_BYTES;
   count = 0;
 
@@ -111,8 +112,8 @@ export class ListpackWriter {
 
   #reserve(count: number): void {
     if (this.#bytes.length - this.#length >= count) return;
-    const larger = Buffer.allocUnsafe(2 * this.#length + count);
-    this.#bytes.copy(larger, 0, 0, this.#length);
+    const larger = Buffer.allocUnsafe(Math.max(BUFFER_BYTES, 2 * this.#length + count));
+    if (this.count > 0) this.#bytes.copy(larger, 0, 0, this.#length);
     this.#bytes = larger;
   }
 
@@ -157,7 +158,7 @@ export class ListpackWriter {
     const bytes = this.#bytes.subarray(0, this.#length);
     bytes.writeUInt32LE(bytes.length, 0);
     bytes.writeUInt16LE(Math.min(this.count, COUNT_MAX), 4);
-    this.#bytes = Buffer.allocUnsafe(BUFFER_BYTES);
+    this.#bytes = NO_BYTES;
     this.#length = HEADER_BYTES;
     this.count = 0;
     return bytes;

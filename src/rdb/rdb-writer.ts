@@ -11,14 +11,7 @@ import { textOf } from "./byte-reader.ts";
 import { type Crc64, checksumBytes, crc64 } from "./crc64.ts";
 import { writeIntset } from "./intset.ts";
 import { fits, ListpackWriter } from "./listpack.ts";
-import {
-  ListPart,
-  RDB_VERSION,
-  RdbType,
-  type ScoredMember,
-  StringKind,
-  VERSION_BYTES,
-} from "./rdb-reader.ts";
+import { ListPart, RDB_VERSION, RdbType, StringKind, VERSION_BYTES } from "./rdb-reader.ts";
 
 /** Longer texts are no integers that a string can stand for. */
 const INTEGER_TEXT_BYTES_MAX = 11;
@@ -27,12 +20,14 @@ const INTEGER_BYTES = [1, 2, 4];
 const LIST_PART_BYTES_MAX = 8192;
 const LIST_ELEMENT_OVERHEAD = 8;
 const BUFFER_BYTES = 256;
+const CHECKSUM_BYTES = 8;
 const LENGTH_BYTES_MAX = 9;
 
 /** Integers up to here are written as such, longer ones as doubles are shown. */
 const INTEGER_SCORE_MAX = 2 ** 62;
 
-const scoreText = (score: number): Buffer =>
+/** Returns a score as a listpack has it. */
+export const scoreText = (score: number): Buffer =>
   Number.isInteger(score) && Math.abs(score) <= INTEGER_SCORE_MAX
     ? textOf(BigInt(score))
     : Buffer.from(formatDouble(score), "latin1");
@@ -154,9 +149,10 @@ export class RdbWriter {
     for (const element of elements) this.text(element);
   }
 
-  listpack(elements: Iterable<Buffer>): void {
+  /** Writes a listpack with the elements that `fill` adds. */
+  listpack(fill: (listpack: ListpackWriter) => void): void {
     const listpack = new ListpackWriter();
-    for (const element of elements) listpack.add(element);
+    fill(listpack);
     this.text(listpack.finish());
   }
 
@@ -167,15 +163,6 @@ export class RdbWriter {
   double(value: number): void {
     this.#reserve(8);
     this.#length = this.#buffer.writeDoubleLE(value, this.#length);
-  }
-
-  scoredListpack(elements: Iterable<ScoredMember>): void {
-    const listpack = new ListpackWriter();
-    for (const { member, score } of elements) {
-      listpack.add(member);
-      listpack.add(scoreText(score));
-    }
-    this.text(listpack.finish());
   }
 
   /** Adds an element to the current part of a list, or to the next one. */
@@ -196,7 +183,10 @@ export class RdbWriter {
 
   /** The whole payload. */
   finish(): Buffer {
-    this.raw(footerOf(crc64(this.bytes)));
+    this.#reserve(VERSION_BYTES + CHECKSUM_BYTES);
+    this.#length = this.#buffer.writeUInt16LE(RDB_VERSION, this.#length);
+    const { low, high } = crc64(this.bytes);
+    this.#length = this.#buffer.writeInt32LE(high, this.#buffer.writeInt32LE(low, this.#length));
     return this.bytes;
   }
 }

@@ -3,8 +3,8 @@ import { selectKey } from "../../execution/arguments.ts";
 import type { CommandContext, HandlerResult, Handlers } from "../../execution/handler.ts";
 import { type Crc64, crc64 } from "../../rdb/crc64.ts";
 import { REDIS_70 } from "../../rdb/rdb-dialects.ts";
-import { RdbType, type ScoredMember } from "../../rdb/rdb-reader.ts";
-import { footerOf, RdbWriter, stringHeader } from "../../rdb/rdb-writer.ts";
+import { RdbType } from "../../rdb/rdb-reader.ts";
+import { footerOf, RdbWriter, scoreText, stringHeader } from "../../rdb/rdb-writer.ts";
 import type { Steps } from "../../store/jobs/job.ts";
 import { sizeOfBytes } from "../../store/jobs/jobs.ts";
 import { valueTypeOf } from "../../store/keyspace/value-types.ts";
@@ -39,27 +39,27 @@ const dumpSet = ({ store }: CommandContext, bytesMax: number): RdbWriter => {
 
 const dumpHash = ({ store }: CommandContext, bytesMax: number): RdbWriter => {
   const hash = store.collections.hash();
-  function* fieldsAndValues(): Generator<Buffer> {
-    for (const field of shownElements(hash)) {
-      yield field;
-      yield view(hash.valueBytes, hash.valueFrom, hash.valueTo);
-    }
-  }
   const writer = new RdbWriter(RdbType.HASH_LISTPACK, bytesMax);
-  writer.listpack(fieldsAndValues());
+  writer.listpack((listpack) => {
+    for (let index = 0; index < hash.count; index++) {
+      hash.show(index);
+      listpack.add(hash.bytes, hash.from, hash.to);
+      listpack.add(hash.valueBytes, hash.valueFrom, hash.valueTo);
+    }
+  });
   return writer;
 };
 
 const dumpSortedSet = ({ store }: CommandContext, bytesMax: number): RdbWriter => {
   const set = store.collections.sortedSet();
-  function* members(): Generator<ScoredMember> {
+  const writer = new RdbWriter(RdbType.SORTED_SET_LISTPACK, bytesMax);
+  writer.listpack((listpack) => {
     for (let index = 0; index < set.count; index++) {
       set.show(index);
-      yield { member: view(set.bytes, set.from, set.to), score: set.score };
+      listpack.add(set.bytes, set.from, set.to);
+      listpack.add(scoreText(set.score));
     }
-  }
-  const writer = new RdbWriter(RdbType.SORTED_SET_LISTPACK, bytesMax);
-  writer.scoredListpack(members());
+  });
   return writer;
 };
 

@@ -2,6 +2,7 @@
  * BITOP: logic on whole values (https://redis.io/docs/latest/commands/bitop/). The result is as long as the longest value.
  * Shorter ones count as followed by zeros.
  */
+import { BitLogic, combineBits, OPERAND_BYTES_MAX } from "../../base/bytes/word-loops.ts";
 import { SLAB_BYTES } from "../../base/memory/slab-pool.ts";
 import { counted } from "../../base/progress.ts";
 import { isWord, keysFit, SYNTAX_ERROR, selectKey } from "../../execution/arguments.ts";
@@ -31,38 +32,25 @@ interface FoldPlan {
   readonly othersBytes: number;
 }
 
-/** Combines bytes of a source with those of the result from `at` on. */
-type Step = (result: Buffer, at: number, source: Buffer) => void;
-
-const and: Step = (result, at, source) => {
-  for (let i = 0; i < source.length; i++) result[at + i]! &= source[i]!;
+const LOGIC: Readonly<Record<Exclude<Operation, "one">, number>> = {
+  and: BitLogic.AND,
+  andor: BitLogic.AND,
+  or: BitLogic.OR,
+  xor: BitLogic.XOR,
+  not: BitLogic.NOT_SOURCE,
+  diff: BitLogic.ONLY_SOURCE,
+  diff1: BitLogic.ONLY_TARGET,
 };
 
-const STEPS: Readonly<Record<Exclude<Operation, "one">, Step>> = {
-  and,
-  andor: and,
-  or(result, at, source) {
-    for (let i = 0; i < source.length; i++) result[at + i]! |= source[i]!;
-  },
-  xor(result, at, source) {
-    for (let i = 0; i < source.length; i++) result[at + i]! ^= source[i]!;
-  },
-  not(result, at, source) {
-    for (let i = 0; i < source.length; i++) result[at + i] = ~source[i]!;
-  },
-  diff(result, at, source) {
-    for (let i = 0; i < source.length; i++) result[at + i] = source[i]! & ~result[at + i]!;
-  },
-  diff1(result, at, source) {
-    for (let i = 0; i < source.length; i++) result[at + i]! &= ~source[i]!;
-  },
-};
+const scratch = Buffer.allocUnsafeSlow(OPERAND_BYTES_MAX);
 
-function keepSingleBits(result: Buffer, several: Buffer, at: number, source: Buffer): void {
-  for (let i = 0; i < source.length; i++) {
-    several[at + i]! |= result[at + i]! & source[i]!;
-    result[at + i] = (result[at + i]! | source[i]!) & ~several[at + i]!;
-  }
+function keepSingleBits(result: Buffer, several: Buffer, at: number, source: Uint8Array): void {
+  const end = at + source.length;
+  const repeated = scratch.subarray(0, result.copy(scratch, 0, at, end));
+  combineBits(BitLogic.AND, repeated, 0, source);
+  combineBits(BitLogic.OR, several, at, repeated);
+  combineBits(BitLogic.OR, result, at, source);
+  combineBits(BitLogic.ONLY_TARGET, result, at, several.subarray(at, end));
 }
 
 /** Combines the sources, one after the other, into a result that starts as zeros. */
@@ -90,7 +78,7 @@ class OperationFold {
     this.#pieceBytes = job === undefined ? byteLength : SLAB_BYTES;
   }
 
-  take(source: Buffer, at: number): void {
+  take(source: Uint8Array, at: number): void {
     const isFirst = at === this.#begun;
     for (let from = 0; from < source.length; ) {
       const start = (at + from) % this.#pieceBytes;
@@ -104,10 +92,10 @@ class OperationFold {
     this.#othersBytes -= source.length;
   }
 
-  #combine(result: Buffer, at: number, source: Buffer, isFirst: boolean): void {
-    if (this.#othersBytes > 0) STEPS.or(result, at, source);
-    else if (isFirst && this.#operation === "and") source.copy(result, at);
-    else STEPS[this.#operation as Exclude<Operation, "one">](result, at, source);
+  #combine(result: Buffer, at: number, source: Uint8Array, isFirst: boolean): void {
+    if (this.#othersBytes > 0) combineBits(BitLogic.OR, result, at, source);
+    else if (isFirst && this.#operation === "and") result.set(source, at);
+    else combineBits(LOGIC[this.#operation as Exclude<Operation, "one">], result, at, source);
   }
 
   /** Returns the piece that holds byte `at`. The first source reaches the pieces in order, and so creates them. */

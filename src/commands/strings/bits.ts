@@ -5,6 +5,7 @@
  * A value longer than SYNC_BYTES_MAX is counted or searched in slices, over several turns of the event loop.
  */
 
+import { countSetBits, skipBytes } from "../../base/bytes/word-loops.ts";
 import { CommandError } from "../../base/reply-errors.ts";
 import {
   integerArgument,
@@ -31,8 +32,6 @@ const BIT_MUST_BE = "ERR The bit argument must be 1 or 0.";
 /** Number of set bits, by byte. */
 const BIT_COUNTS = new Uint8Array(256);
 for (let i = 1; i < 256; i++) BIT_COUNTS[i] = BIT_COUNTS[i >> 1]! + (i & 1);
-/** In buffers of this length or more, bits are counted four bytes at a time. */
-const WORDS_FROM_BYTES = 1024;
 
 const scratch = Buffer.alloc(1);
 
@@ -122,44 +121,43 @@ function isBitsAt(request: Request, index: number): boolean | undefined {
   return isWord(request, index, "byte") ? false : undefined;
 }
 
-/** Runs a job on a range of the value whose key is argument 1. */
-function readRange(
-  context: CommandContext,
-  { from, to }: BitRange,
-  read: (job: Job, key: Buffer) => Steps<number>,
-): Steps<number> {
-  const key = keyAt(context, 1);
-  const steps = (job: Job) => read(job, key);
-  return jobSteps(context, { sources: [key], size: sizeOfBytes(to - from), steps });
+/** Computes a number from the slices of a range. */
+interface RangeFold {
+  readonly initial: number;
+  /** Whether the first other result ends the fold. */
+  readonly isSearch: boolean;
+  /** Returns the result after the slice that starts at byte `at` of the value. */
+  take(result: number, bytes: Uint8Array, at: number): number;
 }
 
-/** Returns the number of set bits. */
-export function countBits(bytes: Buffer): number {
-  let count = 0;
-  let at = 0;
-  if (bytes.length >= WORDS_FROM_BYTES && bytes.byteOffset % 4 === 0) {
-    const words = new Int32Array(bytes.buffer, bytes.byteOffset, bytes.length >>> 2);
-    for (let i = 0; i < words.length; i++) {
-      let word = words[i]!;
-      word -= (word >>> 1) & 0x5555_5555;
-      word = (word & 0x3333_3333) + ((word >>> 2) & 0x3333_3333);
-      count += Math.imul((word + (word >>> 4)) & 0x0f0f_0f0f, 0x0101_0101) >>> 24;
-    }
-    at = words.length * 4;
+/** Folds a range of the found value, whose key is argument 1. A value in chunks takes a job. */
+function* foldRange(context: CommandContext, range: BitRange, fold: RangeFold): Steps<number> {
+  const { from, to } = range;
+  const { strings, found } = context.store;
+  if (strings.isInline) {
+    const { bytes, valueStart } = found;
+    return fold.take(fold.initial, bytes.subarray(valueStart + from, valueStart + to), from);
   }
-  for (; at < bytes.length; at++) count += BIT_COUNTS[bytes[at]!]!;
-  return count;
+  const key = keyAt(context, 1);
+  function* steps(job: Job): Steps<number> {
+    let result = fold.initial;
+    yield* readString(job, key, range, (bytes, at) => {
+      result = fold.take(result, bytes, at);
+      return !fold.isSearch || result === fold.initial;
+    });
+    return result;
+  }
+  return yield* jobSteps(context, { sources: [key], size: sizeOfBytes(to - from), steps });
 }
 
-function* countInRange(job: Job, key: Buffer, range: BitRange): Steps<number> {
-  const { from, to, firstMask, lastMask } = range;
-  let count = 0;
-  yield* readString(job, key, range, (bytes, at) => {
-    count += countBits(bytes);
+function bitCounter({ from, to, firstMask, lastMask }: BitRange): RangeFold {
+  const take: RangeFold["take"] = (before, bytes, at) => {
+    let count = before + countSetBits(bytes);
     if (at === from) count -= BIT_COUNTS[bytes[0]! & firstMask]!;
     if (at + bytes.length === to) count -= BIT_COUNTS[bytes.at(-1)! & lastMask]!;
-  });
-  return count;
+    return count;
+  };
+  return { initial: 0, isSearch: false, take };
 }
 
 /** The range that a request names. */
@@ -205,28 +203,23 @@ function* bitcount(context: CommandContext): Steps {
   }
   const range = bitRange(named, store.strings.length);
   if (range.from === range.to) reply.integer(0);
-  else reply.integer(yield* readRange(context, range, (job, key) => countInRange(job, key, range)));
+  else reply.integer(yield* foldRange(context, range, bitCounter(range)));
 }
 
-/** Returns the position of the first such bit, or −1. */
-function* findInRange(job: Job, key: Buffer, range: BitRange, bit: number): Steps<number> {
-  const { from, to, firstMask, lastMask } = range;
+/** The fold's result is the position of the first such bit, or −1. */
+function bitFinder({ from, to, firstMask, lastMask }: BitRange, bit: number): RangeFold {
   // To find a 0, the search inverts each byte and looks for a 1.
   const flip = bit === 1 ? 0 : 0xff;
-  let position = -1;
-  yield* readString(job, key, range, (bytes, at) => {
-    for (let i = 0; i < bytes.length; i++) {
+  const take: RangeFold["take"] = (none, bytes, at) => {
+    for (let i = skipBytes(bytes, 0, flip); i < bytes.length; i = skipBytes(bytes, i + 1, flip)) {
       let byte = bytes[i]! ^ flip;
-      if (byte === 0) continue;
       if (at + i === from) byte &= ~firstMask;
       if (at + i === to - 1) byte &= ~lastMask;
-      if (byte === 0) continue;
-      position = (at + i) * 8 + Math.clz32(byte) - 24;
-      return false;
+      if (byte !== 0) return (at + i) * 8 + Math.clz32(byte) - 24;
     }
-    return true;
-  });
-  return position;
+    return none;
+  };
+  return { initial: -1, isSearch: true, take };
 }
 
 /** Reads the range of BITPOS, or returns the error. */
@@ -261,9 +254,7 @@ function* replyPosition(context: CommandContext, range: BitRange, bit: number): 
     reply.integer(-1);
     return;
   }
-  const position = yield* readRange(context, range, (job, key) =>
-    findInRange(job, key, range, bit),
-  );
+  const position = yield* foldRange(context, range, bitFinder(range, bit));
   // If the request gives no end, Redis treats the value as followed by zeros.
   const isOpen = bit === 0 && request.count < 5;
   reply.integer(position < 0 && isOpen ? range.to * 8 : position);

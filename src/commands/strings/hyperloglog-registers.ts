@@ -15,14 +15,21 @@
  *   1vvvvvxx            VAL    x + 1 registers of v + 1
  */
 
-import { countBytes, countWork } from "../../base/progress.ts";
+import { wordAt } from "../../base/bytes/bytes.ts";
+import {
+  histogramOf,
+  murmurHash,
+  packSextets,
+  raiseToSextets,
+} from "../../base/bytes/word-loops.ts";
+import { countBytes } from "../../base/progress.ts";
 import { INT64_MIN } from "../../base/text/integer.ts";
 
-const REGISTER_COUNT = 1 << 14;
-const INDEX_MASK = BigInt(REGISTER_COUNT - 1);
-const HASH_BITS = 50n;
+const INDEX_BITS = 14;
+export const REGISTER_COUNT = 1 << INDEX_BITS;
+const HASH_BITS = 64 - INDEX_BITS;
 const HEADER_BYTES = 16;
-const DENSE_BYTES = HEADER_BYTES + (REGISTER_COUNT * 6) / 8;
+export const DENSE_BYTES = HEADER_BYTES + (REGISTER_COUNT * 6) / 8;
 const DENSE = 0;
 const SPARSE = 1;
 const STALE_BYTE = 15;
@@ -35,40 +42,17 @@ const VALUE_RUN_MAX = 4;
 /** After a change, #join() checks this many opcodes, from the one before the change on. As in Redis. */
 const JOINED_OPCODES = 5;
 
-const MULTIPLIER = 0xc6a4a7935bd1e995n;
-const SEED = 0xadc83b19n;
-const SHIFT = 47n;
+const SEED = 0xadc83b19 | 0;
 const ALPHA = 0.7213475204444817;
 
-const wrap = (value: bigint): bigint => BigInt.asUintN(64, value);
+const unpacked = new Uint8Array(REGISTER_COUNT);
 
-/** MurmurHash64A. */
-const hashOf = (bytes: Buffer): bigint => {
-  let hash = SEED ^ wrap(BigInt(bytes.length) * MULTIPLIER);
-  const wordsEnd = bytes.length & ~7;
-  for (let at = 0; at < wordsEnd; at += 8) {
-    countWork(1);
-    let word = wrap(bytes.readBigUInt64LE(at) * MULTIPLIER);
-    word = wrap((word ^ (word >> SHIFT)) * MULTIPLIER);
-    hash = wrap((hash ^ word) * MULTIPLIER);
-  }
-  if (wordsEnd < bytes.length) {
-    let rest = 0n;
-    for (let at = bytes.length - 1; at >= wordsEnd; at--) rest = (rest << 8n) | BigInt(bytes[at]!);
-    hash = wrap((hash ^ rest) * MULTIPLIER);
-  }
-  hash = wrap((hash ^ (hash >> SHIFT)) * MULTIPLIER);
-  return hash ^ (hash >> SHIFT);
-};
+const trailingZeros = (word: number): number => 32 - Math.clz32(~word & (word - 1));
 
-/** Returns the register of an element, and the least value that the element gives it. */
-const placeOf = (element: Buffer): { index: number; value: number } => {
-  const hash = hashOf(element);
-  const index = Number(hash & INDEX_MASK);
-  let rest = (hash >> 14n) | (1n << HASH_BITS);
-  let value = 1;
-  for (; (rest & 1n) === 0n; rest >>= 1n) value++;
-  return { index, value };
+/** Returns the least value that an element with this hash gives its register. */
+export const rankOfHash = (low: number, high: number): number => {
+  const rest = low >>> INDEX_BITS;
+  return 1 + (rest === 0 ? 32 - INDEX_BITS + trailingZeros(high) : trailingZeros(rest));
 };
 
 const isXzero = (opcode: number): boolean => (opcode & 0xc0) === 0x40;
@@ -114,7 +98,7 @@ export class HyperLogLog {
 
   /** Returns undefined if the value is not a HyperLogLog. Takes over `bytes` without a copy. */
   static read(bytes: Buffer, sparseBytesMax: number): HyperLogLog | undefined {
-    if (bytes.length < HEADER_BYTES || MAGIC.compare(bytes, 0, 4) !== 0) return undefined;
+    if (bytes.length < HEADER_BYTES || wordAt(bytes, 0) !== wordAt(MAGIC, 0)) return undefined;
     if (bytes[4]! > SPARSE || (bytes[4] === DENSE && bytes.length !== DENSE_BYTES))
       return undefined;
     return new HyperLogLog(bytes, sparseBytesMax);
@@ -136,13 +120,22 @@ export class HyperLogLog {
   }
 
   /** Returns whether a register has changed, or undefined if the value is damaged. */
-  add(element: Buffer): boolean | undefined {
-    const { index, value } = placeOf(element);
-    return this.raise(index, value);
+  add(element: Uint8Array, start: number, end: number): boolean | undefined {
+    const hash = murmurHash(element, start, end, SEED);
+    return this.#raise(hash[0]! & (REGISTER_COUNT - 1), rankOfHash(hash[0]!, hash[1]!));
+  }
+
+  /** Takes over all registers. Returns false if the value is damaged. REQUIRES: none is lower than this value's. */
+  raiseAll(registers: Uint8Array): boolean {
+    for (let index = 0; index < REGISTER_COUNT && !this.isDense; index++)
+      if (registers[index] !== 0 && this.#raise(index, registers[index]!) === undefined)
+        return false;
+    if (this.isDense) packSextets(registers, this.bytes, HEADER_BYTES);
+    return true;
   }
 
   /** Raises a register to `value` if it is lower. Returns as add(). */
-  raise(index: number, value: number): boolean | undefined {
+  #raise(index: number, value: number): boolean | undefined {
     countBytes(this.isDense ? 0 : this.bytes.length);
     if (!this.isDense) {
       const isChanged = this.#raiseSparse(index, value);
@@ -160,9 +153,11 @@ export class HyperLogLog {
     let before = HEADER_BYTES;
     let first = 0;
     let at = HEADER_BYTES;
-    for (; at < bytes.length && index >= first + runAt(bytes, at); at += lengthAt(bytes, at)) {
+    for (; at < bytes.length; at += lengthAt(bytes, at)) {
+      const next = first + runAt(bytes, at);
+      if (index < next) break;
       before = at;
-      first += runAt(bytes, at);
+      first = next;
     }
     if (at >= bytes.length) return undefined;
     const opcode = bytes[at]!;
@@ -205,38 +200,27 @@ export class HyperLogLog {
   /** Returns false if the value is damaged. */
   makeDense(): boolean {
     if (this.isDense) return true;
-    const registers = this.registers();
-    if (registers === undefined) return false;
+    if (!this.mergeInto(unpacked.fill(0))) return false;
     const dense = Buffer.alloc(DENSE_BYTES);
     this.bytes.copy(dense, 0, 0, HEADER_BYTES);
     dense[4] = DENSE;
-    for (let index = 0; index < REGISTER_COUNT; index++)
-      if (registers[index] !== 0) writeDense(dense, index, registers[index]!);
+    packSextets(unpacked, dense, HEADER_BYTES);
     this.bytes = dense;
     return true;
   }
 
-  /** Returns all registers, or undefined if the value is damaged. */
-  registers(): Uint8Array | undefined {
-    const registers = new Uint8Array(REGISTER_COUNT);
-    return this.mergeInto(registers) ? registers : undefined;
+  /** Computes the estimate. Returns undefined if the value is damaged. */
+  estimate(): bigint | undefined {
+    return this.mergeInto(unpacked.fill(0)) ? estimateOf(unpacked) : undefined;
   }
 
   /** Raises `registers` to those of this value. Returns false if it is damaged. */
   mergeInto(registers: Uint8Array): boolean {
-    return (this.isDense ? mergeDense : mergeSparse)(this.bytes, registers);
+    if (!this.isDense) return mergeSparse(this.bytes, registers);
+    raiseToSextets(registers, this.bytes, HEADER_BYTES);
+    return true;
   }
 }
-
-/** Three bytes hold four registers. */
-const mergeDense = (bytes: Buffer, registers: Uint8Array): boolean => {
-  for (let at = HEADER_BYTES, index = 0; index < REGISTER_COUNT; at += 3) {
-    const word = bytes[at]! | (bytes[at + 1]! << 8) | (bytes[at + 2]! << 16);
-    for (let shift = 0; shift < 24; shift += 6, index++)
-      registers[index] = Math.max(registers[index]!, (word >> shift) & 0x3f);
-  }
-  return true;
-};
 
 const mergeSparse = (bytes: Buffer, registers: Uint8Array): boolean => {
   let end = 0;
@@ -270,9 +254,8 @@ const writeDense = (bytes: Buffer, index: number, value: number): void => {
 
 /** Estimates the number of different elements from the registers (Ertl, https://arxiv.org/abs/1702.01284, algorithm 6). */
 export const estimateOf = (registers: Uint8Array): bigint => {
-  const last = Number(HASH_BITS) + 1;
-  const histogram = new Array<number>(64).fill(0);
-  for (const register of registers) histogram[register]!++;
+  const last = HASH_BITS + 1;
+  const histogram = histogramOf(registers);
   let z = REGISTER_COUNT * tau((REGISTER_COUNT - histogram[last]!) / REGISTER_COUNT);
   for (let value = last - 1; value >= 1; value--) z = (z + histogram[value]!) * 0.5;
   z += REGISTER_COUNT * sigma(histogram[0]! / REGISTER_COUNT);

@@ -3,18 +3,31 @@
 import { CommandError } from "../../base/reply-errors.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import type { Steps } from "../../store/jobs/job.ts";
+import type { Strings } from "../../store/types/strings/strings.ts";
 import { collectionKeysFit, reselect, selectCollection } from "../shared/collection-arguments.ts";
-import { estimateOf, HyperLogLog } from "./hyperloglog-registers.ts";
+import { RecentEstimates } from "./hyperloglog-estimates.ts";
+import { DENSE_BYTES, estimateOf, HyperLogLog, REGISTER_COUNT } from "./hyperloglog-registers.ts";
 
 const NOT_ONE = new CommandError("WRONGTYPE Key is not a valid HyperLogLog string value.");
 const DAMAGED = new CommandError("INVALIDOBJ Corrupted HLL object detected");
 const SPARSE_BYTES_MAX = 3000;
 const STEP_KEYS = 16;
 
-/** Returns the selected key's value, or undefined if the key does not exist. */
+const scratch = Buffer.alloc(DENSE_BYTES);
+const estimates = new RecentEstimates();
+
+/** A new buffer for each value would cost more than the rest of PFADD. */
+const copyToScratch = (strings: Strings): Buffer => {
+  const { length } = strings;
+  if (length > scratch.length) return strings.copy();
+  strings.read(0, length, scratch, 0);
+  return scratch.subarray(0, length);
+};
+
+/** Returns the selected key's value, which is valid until the next call; undefined if the key does not exist. */
 const currentValue = ({ store }: CommandContext): HyperLogLog | undefined => {
   if (!store.find()) return undefined;
-  const value = HyperLogLog.read(store.strings.copy(), SPARSE_BYTES_MAX);
+  const value = HyperLogLog.read(copyToScratch(store.strings), SPARSE_BYTES_MAX);
   if (value === undefined) throw NOT_ONE;
   return value;
 };
@@ -33,7 +46,7 @@ const pfadd = (context: CommandContext): void => {
   let isChanged = old === undefined;
   for (let index = 2; index < request.count; index++) {
     const { bytes, starts, ends } = request;
-    const hasChanged = value.add(Buffer.from(bytes.subarray(starts[index]!, ends[index]!)));
+    const hasChanged = value.add(bytes, starts[index]!, ends[index]!);
     if (hasChanged === undefined) throw DAMAGED;
     isChanged ||= hasChanged;
   }
@@ -51,7 +64,7 @@ const pfadd = (context: CommandContext): void => {
 function* mergedRegisters(
   context: CommandContext,
 ): Steps<{ merged: Uint8Array; isDense: boolean }> {
-  const merged = new Uint8Array(1 << 14);
+  const merged = new Uint8Array(REGISTER_COUNT);
   let isDense = false;
   for (let index = 1; index < context.request.count; index++) {
     if (index % STEP_KEYS === 0) yield;
@@ -65,7 +78,7 @@ function* mergedRegisters(
 }
 
 function* pfcount(context: CommandContext): Steps {
-  const { request, reply } = context;
+  const { store, request, reply } = context;
   if (!collectionKeysFit(context, 1, request.count)) return;
   if (request.count > 2) {
     reply.bigInteger(estimateOf((yield* mergedRegisters(context)).merged));
@@ -77,10 +90,8 @@ function* pfcount(context: CommandContext): Steps {
     reply.integer(0);
     return;
   }
-  const registers = value.cached === undefined ? value.registers() : undefined;
-  if (value.cached === undefined && registers === undefined) throw DAMAGED;
-  // Redis stores the estimate in the value. dkv does not: PFCOUNT is a read, and writes nothing.
-  const estimate = value.cached ?? estimateOf(registers!);
+  const estimate = value.cached ?? estimates.estimate(store.found.hash, value);
+  if (estimate === undefined) throw DAMAGED;
   reply.bigInteger(estimate);
 }
 
@@ -93,8 +104,7 @@ function* pfmerge(context: CommandContext): Steps {
   const expiry = old === undefined ? 0 : store.found.expiry;
   const value = old ?? HyperLogLog.empty(SPARSE_BYTES_MAX);
   if (isDense && !value.makeDense()) throw DAMAGED;
-  for (const [index, register] of merged.entries())
-    if (register !== 0 && value.raise(index, register) === undefined) throw DAMAGED;
+  if (!value.raiseAll(merged)) throw DAMAGED;
   value.cached = undefined;
   save(context, value, expiry);
   reply.ok();

@@ -12,14 +12,14 @@ const found = new RecordView();
 const slice = Buffer.allocUnsafeSlow(CHUNK_BYTES);
 
 /**
- * Passes a range of a string to `take`, slice by slice, until that returns false. The slices are borrowed.
+ * Passes a range of a string to `take`, slice by slice, until that returns false. The slices are borrowed from the store.
  * REQUIRES: the key is a source of the job, and its value has the range.
  */
 export function readString(
   job: Job,
   key: Buffer,
   range: ByteRange,
-  take: (bytes: Buffer, at: number) => unknown,
+  take: (bytes: Uint8Array, at: number) => unknown,
 ): Steps {
   const { records, values } = job.parts;
   const loop = {
@@ -30,8 +30,7 @@ export function readString(
       const from = Math.max(range.from, index * CHUNK_BYTES);
       const to = Math.min(range.to, (index + 1) * CHUNK_BYTES);
       records.find(found);
-      values.read(found, { from, to }, slice, 0);
-      if (take(slice.subarray(0, to - from), from) === false) loop.to = 0;
+      if (take(values.borrow(found, { from, to }, slice), from) === false) loop.to = 0;
     },
   };
   return job.each(loop, NO_OUTLET);
@@ -40,7 +39,7 @@ export function readString(
 /** Returns a copy of a string in one buffer. REQUIRES: as readString(). */
 export function* wholeString(job: Job, key: Buffer, length: number): Steps<Buffer> {
   const whole = Buffer.allocUnsafeSlow(length);
-  yield* readString(job, key, { from: 0, to: length }, (bytes, at) => bytes.copy(whole, at));
+  yield* readString(job, key, { from: 0, to: length }, (bytes, at) => whole.set(bytes, at));
   return whole;
 }
 

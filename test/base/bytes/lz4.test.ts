@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { assembleLz4 } from "../../../scripts/assemble.ts";
+import { assemble } from "../../../scripts/assemble.ts";
 import { compressLz4, decompressLz4 } from "../../../src/base/bytes/lz4.ts";
 import binary from "../../../src/base/bytes/lz4-binary.json" with { type: "json" };
 import { seededRandom } from "../../lsm/table-support.ts";
@@ -33,7 +33,7 @@ function decodePlainly(packed: Uint8Array): Uint8Array | undefined {
 }
 
 test("the binary is that of lz4.wat, as `npm run assemble` makes it", () => {
-  expect(binary).toBe(assembleLz4());
+  expect(binary).toBe(assemble("lz4"));
 });
 
 test("decompressLz4 restores the input of compressLz4", () => {

@@ -109,7 +109,8 @@ export class Strings {
   putPieces(pieces: readonly Uint8Array[], expiry: number): void {
     const length = pieces.reduce((sum, piece) => sum + piece.length, 0);
     const staged = this.#fitsUnit(length) ? undefined : this.#stage(pieces, length);
-    if (staged === undefined) this.#values.put(Buffer.concat(pieces), 0, length, expiry);
+    if (staged === undefined)
+      this.#values.put(pieces.length === 1 ? pieces[0]! : Buffer.concat(pieces), 0, length, expiry);
     else staged.job.publishString(length, expiry);
   }
 

@@ -106,6 +106,25 @@ export class Values {
   }
 
   /**
+   * As read(), but returns the bytes where they are stored, valid until the next lookup or write. Only a range with a gap
+   * is copied, to `spare`. REQUIRES: the range is within one chunk.
+   */
+  borrow(found: RecordView, { from, to }: ByteRange, spare: Buffer): Uint8Array {
+    if (found.type === RecordType.VALUE)
+      return found.bytes.subarray(found.valueStart + from, found.valueStart + to);
+    const version = uint48At(found.bytes, found.valueStart + 6);
+    const part = this.#records.parts.find(version, Math.floor(from / CHUNK_BYTES));
+    this.#records.parts.selectKey();
+    const length = to - from;
+    if (part === undefined) return spare.subarray(0, length).fill(0);
+    const start = part.valueStart + (from % CHUNK_BYTES);
+    const stored = part.bytes.subarray(start, Math.min(start + length, part.valueEnd));
+    if (stored.length === length) return stored;
+    spare.set(stored);
+    return spare.subarray(0, length).fill(0, stored.length);
+  }
+
+  /**
    * Overwrites the selected key's value from `offset` on with source[start, end), filling a gap with zeros; keeps
    * its expiry. `found` shows its record, undefined when the key does not exist. Returns the new length.
    */
