@@ -116,6 +116,8 @@ export class MemorySegment {
   group = 0;
   /** Covers the first key space until widenChains(). */
   chains = new Uint32Array(SLOT_COUNT * SLOT_CHAINS);
+  /** A bit for each chain that is not empty, the lowest first. */
+  readonly usedChains = new Int32Array(CHAIN_COUNT / 32);
   arena: SegmentArena | undefined = undefined;
   /** The position of the arena's first byte (region.ts). */
   base = 0;
@@ -165,6 +167,7 @@ export class MemorySegment {
     if (this.hasRangeDeletion) this.deletedSlots.fill(0);
     this.hasRangeDeletion = false;
     this.chains.fill(0);
+    this.usedChains.fill(0);
     this.knownDeltas.fill(0);
   }
 
@@ -207,6 +210,7 @@ export class MemorySegment {
     const chain = (slot << CHAIN_SLOT_SHIFT) | (hash >>> CHAIN_HASH_SHIFT);
     this.next[ordinal] = this.chains[chain]!;
     this.chains[chain] = ordinal + 1;
+    this.usedChains[chain >>> 5]! |= 1 << (chain & 31);
   }
 
   /**
@@ -230,7 +234,9 @@ export class MemorySegment {
       const next = this.next[ordinal]!;
       if (next === NOT_CHAINED) continue;
       const hash = hashAt(words, offset);
-      this.chains[(slotAt(words, offset) << CHAIN_SLOT_SHIFT) | (hash >>> CHAIN_HASH_SHIFT)] = next;
+      const chain = (slotAt(words, offset) << CHAIN_SLOT_SHIFT) | (hash >>> CHAIN_HASH_SHIFT);
+      this.chains[chain] = next;
+      if (next === 0) this.usedChains[chain >>> 5]! &= ~(1 << (chain & 31));
     }
     this.recordCount = recordCount;
   }

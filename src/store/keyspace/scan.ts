@@ -9,7 +9,7 @@
  * A pattern drops most other keys where they are stored, before they are merged, looked up or copied. The rest count as keys of the page.
  */
 
-import { countOffset, countWork } from "../../base/progress.ts";
+import { countWork } from "../../base/progress.ts";
 import type { HashSeed } from "../../base/record/order-hash.ts";
 import {
   CHUNK_SUB_KEY_BYTES,
@@ -65,6 +65,8 @@ const REMEMBERED_MIN = 256;
 /** A candidate's place in its chain: hash below the chain's bits * ORDER_STEP + index; exact below 2^53. */
 const ORDER_STEP = 2 ** 27;
 const ORDER_INITIAL = 64;
+/** Sorting so many candidates by insertion is faster than a view and a call of the runtime. */
+const INSERTED_MAX = 12;
 
 /** Cursors of a key space are below this. */
 export const positionsOf = (space: number): number =>
@@ -128,7 +130,17 @@ class Candidates {
   }
 
   sort(): void {
-    if (this.count > 1) this.order.subarray(0, this.count).sort();
+    const { order, count } = this;
+    if (count > INSERTED_MAX) {
+      order.subarray(0, count).sort();
+      return;
+    }
+    for (let index = 1; index < count; index++) {
+      const value = order[index]!;
+      let at = index;
+      for (; at > 0 && order[at - 1]! > value; at--) order[at] = order[at - 1]!;
+      order[at] = value;
+    }
   }
 
   readonly #add = (offset: number): void => {
@@ -139,7 +151,7 @@ class Candidates {
       this.order = grown;
     }
     const resident = this.#resident!;
-    const place = hashAt(resident.segment.words, offset) % CHAIN_POSITIONS;
+    const place = hashAt(resident.segment.words, offset) & (CHAIN_POSITIONS - 1);
     this.order[index] = place * ORDER_STEP + index;
     this.residents[index] = resident;
     this.offsets[index] = offset;
@@ -305,21 +317,15 @@ export class KeyScan {
   #randomPosition(random: number): number {
     const { counts, slotMoves } = this.#parts;
     const { space } = this.#selection;
-    const [first, end] = [firstSlotOf(space), endSlotOf(space)];
-    // The known count can be negative: a deletion may be counted before the write of the key is resolved.
-    const knownOf = (slot: number) =>
-      slotMoves.isImporting(slot) ? 0 : Math.max(counts.known(slot), 0);
-    let total = 0;
-    for (let slot = first; slot < end; slot++) total += knownOf(slot);
-    let rest = random * total;
-    for (let slot = first; slot < end; slot++) {
-      const known = knownOf(slot);
-      if (rest < known)
-        return positionOf(slot - first, Math.floor((rest / known) * SLOT_POSITIONS));
-      rest -= known;
-    }
+    const first = firstSlotOf(space);
+    const slotCount = endSlotOf(space) - first;
+    const total = sumKnownKeys(counts, slotMoves, first, slotCount);
     // No key is known to exist, but there may be some among the unresolved records.
-    return Math.floor(random * positionsOf(space));
+    if (total === 0) return Math.floor(random * positionsOf(space));
+    const rank = random * total;
+    const slot = lowerBound(keysBefore, slotCount, Math.floor(rank) + 1) - 1;
+    const share = (rank - keysBefore[slot]!) / (keysBefore[slot + 1]! - keysBefore[slot]!);
+    return positionOf(slot, Math.floor(share * SLOT_POSITIONS));
   }
 
   /**
@@ -394,11 +400,16 @@ export class KeyScan {
         ? CHAIN_COUNT
         : Math.floor(positionOf(view.slot, view.hash) / CHAIN_POSITIONS);
     const end = Math.min(tableChain, limitChain);
-    for (let chain = Math.floor(position / CHAIN_POSITIONS); chain < end; chain++) {
-      countOffset(chain);
-      for (const { memory } of unflushed) {
-        if (memory.headOf(chain) !== 0) return chain;
-      }
+    for (
+      let chain = Math.floor(position / CHAIN_POSITIONS);
+      chain < end;
+      chain = (chain | 31) + 1
+    ) {
+      countWork(1);
+      let used = 0;
+      for (const { memory } of unflushed) used |= memory.usedChains[chain >>> 5]!;
+      used >>= chain & 31;
+      if (used !== 0) return Math.min(end, chain + 31 - Math.clz32(used & -used));
     }
     return end;
   }
@@ -461,7 +472,7 @@ export class KeyScan {
         keys.push(fromTables[table++]!);
       } else {
         looked++;
-        this.#addIfNewest(keys, candidates, order[at++]! % ORDER_STEP);
+        this.#addIfNewest(keys, candidates, order[at++]! & (ORDER_STEP - 1));
       }
     }
     this.#examined += looked;
@@ -594,6 +605,21 @@ export class KeyScan {
     query.hash = hashAt(words, offset);
     query.prefix = prefixOf(query.slot, query.hash);
   }
+}
+
+/** For each slot of a key space, and for its end: the known keys of all slots before. */
+const keysBefore = new Float64Array(SLOT_COUNT + 1);
+
+/** Fills keysBefore for `count` slots from `first` on. Returns the sum of all. */
+function sumKnownKeys(counts: KeyCounts, moves: SlotMoves, first: number, count: number): number {
+  let total = 0;
+  for (let index = 0; index < count; index++) {
+    const known = counts.known(first + index);
+    // The known count can be negative: a deletion may be counted before the write of the key is resolved.
+    if (known > 0 && !moves.isImporting(first + index)) total += known;
+    keysBefore[index + 1] = total;
+  }
+  return total;
 }
 
 /** Whether a position, or the end of a scan, lies behind the slot that starts at `slotStart`. */

@@ -146,3 +146,19 @@ test("the images that a deletion drops are released over several calls", () => {
   for (; images.isDue && calls < 100; calls++) images.trim();
   expect(calls).toBeWithin(10, 20);
 });
+
+test("MemorySegment.usedChains has the chains with a record, also after a cut and in the next use", () => {
+  const { memtable, first } = opened();
+  const expectUsed = (): void => {
+    const chains = [...first.chains.keys()];
+    expect(chains.filter((chain) => (first.usedChains[chain >> 5]! >> (chain & 31)) & 1)).toEqual(
+      chains.filter((chain) => first.headOf(chain) !== 0),
+    );
+  };
+  for (let at = 0; at < 200; at++) insert(memtable, `{${at % 2}}${at}`, FIRST + at * STEP);
+  expectUsed();
+  first.cutBack(60);
+  expectUsed();
+  first.attach(first.arena!, 1, 2);
+  expectUsed();
+});
