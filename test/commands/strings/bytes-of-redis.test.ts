@@ -54,6 +54,11 @@ describe.skipIf(Bun.which("redis-server") === null)("beside Redis", () => {
     },
   );
 
+  test("a sparse HyperLogLog may be longer than a dense one", async () => {
+    await expectSame("SET", "long", `HYLL\x01${"\0".repeat(10)}\x80${"\0\x84".repeat(8192)}`);
+    await expectSame("PFCOUNT", "long");
+  });
+
   test.each([0, 1])(
     "bitmaps of mostly %d are equal across whole, short and absent chunks",
     async (bit) => {
