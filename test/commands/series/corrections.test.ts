@@ -270,6 +270,49 @@ describe.each([
     },
   );
 
+  test.each([
+    ["forward", (at: number) => at],
+    ["backward", (at: number) => 39 - at],
+    ["out of order", (at: number) => (7 * at) % 40],
+  ])("twa is as before once single commands have loaded its history %s", async (_, placeOf) => {
+    const adds = times(40, (at) => `TS.ADD s ${3 + 10 * at} ${(at * at) % 17}`);
+    await create("s", 50, 100, ["twa"]);
+    await ask(...adds, lengthen);
+    const before = await resultsOf("s", ["twa"]);
+    await ask(...times(40, (at) => adds[placeOf(at)]!));
+    expect(await resultsOf("s", ["twa"])).toEqual(before);
+  });
+
+  test.each([
+    ["lacks samples", "TS.ADD s 190 7", "TS.ADD s 200 7"],
+    ["has no result", "TS.ADD s 190 7; TS.DEL s:twa 100 100", "TS.ADD s 200 7"],
+    ["has lost only the sample before it", "PING", "TS.ADD s 200 7"],
+  ])("a sample at a lost time leaves a neighbouring twa that %s", async (_, first, second) => {
+    await create("s", 90, 100, ["twa"]);
+    await ask(load, lengthen, first);
+    const before = await resultsOf("s", ["twa"]);
+    await ask(second);
+    expect(await resultsOf("s", ["twa"])).toEqual(before);
+  });
+
+  test("the newest lost sample stays the last of its bucket until a newer one comes", async () => {
+    await create("s", 150, 100, ["last"]);
+    await create("all", 0, 100, ["last"]);
+    await toBoth("TS.MADD s 110 1 s 150 2 s 320 3");
+    await ask(lengthen);
+    await expectSame(["last"], "TS.ADD s 120 9", "TS.DEL s 120 120", "TS.ADD s 180 4");
+    expect(await text("TS.DEL s 180 180; TS.RANGE s:last 100 100")).toBe("");
+  });
+
+  test.each([
+    [100, "LAST"],
+    [5000, "SUM"],
+  ])("buckets of %d ms with the policy %s take any history after TS.DEL", async (ms, policy) => {
+    await lose(ms);
+    await toBoth(`TS.ALTER s DUPLICATE_POLICY ${policy}`, "TS.DEL s - +");
+    await expectSame(NAMES, "TS.MADD s 7 1 s 120 2 s 951 3", "TS.ADD s 31 -4", "TS.ADD s 7 2");
+  });
+
   test.each([0, 4, 9])("a reload without sample %d of a bucket leaves its result", async (gap) => {
     await lose(100, ["avg"]);
     const before = await resultsOf("s", ["avg"]);

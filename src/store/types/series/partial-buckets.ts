@@ -88,6 +88,34 @@ export class PartialBuckets {
       }
   }
 
+  /**
+   * Returns a time of each other bucket that may be computed, and whose line of `twa` leads from a reloaded sample to a late one.
+   * Such a bucket was computed before its neighbour was back. REQUIRES: the times ascend.
+   */
+  *neighbours(rule: number, times: readonly number[]): Steps<number[]> {
+    const grid = this.#results.open().root.readRule(rule, new Bucket());
+    const found: number[] = [];
+    if (!grid.isWeighted) return found;
+    for (const [at, time] of times.entries())
+      for (const direction of [-1, 1] as const) {
+        yield;
+        const starts = [time, times[at + direction] ?? Number.NaN].map((one) => grid.startOf(one));
+        const near = starts[0] === starts[1] ? undefined : this.#reloadedBeside(time, direction);
+        if (near === undefined || starts.includes(grid.startOf(near))) continue;
+        grid.open(grid.startOf(near));
+        const result = this.#openState(rule, grid) ?? this.#results.read(rule, grid.time);
+        if (result !== undefined && (yield* this.#hasEnough(rule, grid))) found.push(near);
+      }
+    return found;
+  }
+
+  /** Returns the time of the nearest sample, if it is among the lost times. */
+  #reloadedBeside(time: number, direction: 1 | -1): number | undefined {
+    const series = this.#results.open();
+    const near = series.neighbour(time, direction)?.time;
+    return near !== undefined && series.retention.isLost(near) ? near : undefined;
+  }
+
   /** Decides on the buckets that a removal will cut, and takes its samples out of the results that stay. */
   *prepareRemoval(from: number, to: number): Steps {
     for (const [rule, grid] of this.#grids().entries())
@@ -112,8 +140,8 @@ export class PartialBuckets {
 
   *#tryClear(rule: number, grid: Bucket): Steps<boolean> {
     yield;
-    if (this.#results.open().retention.isWhole(rule, grid, grid.start)) return true;
-    if (!(yield* this.#hasEnough(rule, grid))) return false;
+    const isWhole = this.#results.open().retention.isWhole(rule, grid, grid.start);
+    if (!(isWhole || (yield* this.#hasEnough(rule, grid)))) return false;
     this.#cleared[rule] ??= new Set();
     this.#cleared[rule].add(grid.start);
     return true;

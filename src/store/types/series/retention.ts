@@ -116,10 +116,10 @@ export class SeriesRetention {
     const end = start + duration;
     const since = this.#root.sinceOf(rule);
     if (since > 0 && since >= start && since < end) return true;
-    return (
-      end <= lostFrom ||
-      (aggregation === Aggregation.last ? end - 1 : Math.max(0, start)) >= lostEnd
-    );
+    if (end <= lostFrom || Math.max(0, start) >= lostEnd) return true;
+    if (aggregation !== Aggregation.last || end < lostEnd) return false;
+    // `last` needs only one sample that no lost one follows.
+    return end > this.#root.lastTime || this.#timeBefore(end, 1) >= lostEnd - 1;
   }
 
   /** Returns the first time that has to stay while the newest sample has the time `newest`. */

@@ -172,6 +172,10 @@ export class SeriesRules {
     if (!this.open().retention.isWholeFrom(times[0]!)) {
       this.#narrowLoss();
       yield* partial.judge(times);
+      for (let rule = 0; rule < this.open().root.ruleCount; rule++) {
+        const neighbours = yield* partial.neighbours(rule, times);
+        if (neighbours.length > 0) yield* this.#compute(neighbours, (_, each) => each === rule);
+      }
     }
     yield* this.#compute(times, partial.canCompute);
     if (this.open().retention.trim()) this.#series.save();
