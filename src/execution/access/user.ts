@@ -258,6 +258,7 @@ export class User {
   /** Returns a test for the keys that a selector which allows the request may read. */
   readableKeysIn(spec: CommandSpec, request: Request): (key: string) => boolean {
     const selectors = this.#selectors.filter((each) => each.denialOf(spec, request) === undefined);
+    if (selectors.some((each) => each.readsAllKeys)) return () => true;
     return (key) => selectors.some((each) => each.mayRead(key));
   }
 

@@ -12,6 +12,7 @@ import { spaceOfSlot } from "../../base/slots/database.ts";
 import type { Steps } from "../../store/jobs/job.ts";
 import { hasLabel } from "../../store/types/series/series-root.ts";
 import { DocumentSet, SetBuilder } from "../caches/document-set.ts";
+import type { DocumentSink } from "../index/index-trees.ts";
 import { type LabelIndex, tagOfLabel } from "../index/label-index.ts";
 import type { SearchIndex } from "../index/search-index.ts";
 import { exactRange, TermKind, type TermRange, termOf, UNREAD } from "../index/terms.ts";
@@ -74,15 +75,16 @@ export function labelOf(labels: readonly SeriesLabel[], name: string): string | 
   return labels.find((label) => label[0] === name)?.[1];
 }
 
-/** Collects the documents of some ranges of terms: in a list, or in a given set. */
+/** Collects the documents of some ranges of terms: in a list, or in a given set. A step that waits for the disk may list some twice. */
 class PostingScan {
   readonly documents: number[] = [];
   readonly #ranges: TermRange[];
-  readonly #into: SetBuilder | undefined;
+  readonly #into: DocumentSink;
   #next: string | undefined = undefined;
+  #accountedCount = 0;
 
   constructor(ranges: TermRange[], into?: SetBuilder) {
-    this.#into = into;
+    this.#into = into ?? this;
     this.#ranges = ranges;
   }
 
@@ -90,11 +92,15 @@ class PostingScan {
     return this.#ranges.length === 0;
   }
 
+  add(document: number): void {
+    this.documents.push(document);
+  }
+
   step(index: LabelIndex, memory: QueryMemory): void {
-    const { documents = [], next } =
+    const { next } =
       index.open()?.postings.scan(this.#ranges.at(-1)!, this.#next, STEP_RUNS, this.#into) ?? {};
-    memory.use(documents.length * NUMBER_BYTES);
-    this.documents.push(...documents);
+    memory.use((this.documents.length - this.#accountedCount) * NUMBER_BYTES);
+    this.#accountedCount = this.documents.length;
     this.#next = next;
     if (next === undefined) this.#ranges.pop();
   }

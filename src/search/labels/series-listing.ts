@@ -35,7 +35,7 @@ export class SeriesListing {
   readonly #scope: ListingScope;
   readonly #filter: LabelFilter;
   readonly #labels: LabelIndex;
-  readonly #keys: string[] = [];
+  #keys: string[] = [];
   /** These three are from the start of the query. */
   #index: SearchIndex | undefined = undefined;
   #numberCount = 0;
@@ -94,24 +94,32 @@ export class SeriesListing {
   *#takeKnown(documents: readonly number[], matches: DocumentSet): Steps<number[]> {
     const { store, memory, isServed } = this.#scope;
     const others: number[] = [];
+    // An array that grows would be copied many times (`bench labels`).
+    const keys = new Array<string>(documents.length);
+    let count = 0;
     let at = 0;
     const takeSome = (): void => {
       const index = this.#labels.open();
       const isFollowed = index !== undefined && index === this.#index;
       this.#known = isFollowed ? KnownSeries.of(this.#labels, index) : undefined;
+      const { expiryMs } = store;
+      let bytes = 0;
       for (const end = Math.min(documents.length, at + STEP_DOCUMENTS); at < end; at++) {
         const document = documents[at]!;
         const isPosted = isFollowed && this.#isPosted(document);
         if (isPosted && !matches.has(document)) continue;
-        const key = isPosted ? this.#known?.keyOf(document, store.expiryMs, isServed) : undefined;
+        const key = isPosted ? this.#known?.keyOf(document, expiryMs, isServed) : undefined;
         if (key === undefined) others.push(document);
         else {
-          memory.use(OBJECT_BYTES + key.length);
-          this.#keys.push(key);
+          bytes += OBJECT_BYTES + key.length;
+          keys[count++] = key;
         }
       }
+      memory.use(bytes);
     };
     while (at < documents.length) yield takeSome;
+    keys.length = count;
+    this.#keys = keys;
     return others;
   }
 

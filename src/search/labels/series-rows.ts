@@ -150,12 +150,12 @@ interface SeriesHead {
 const STEP_KEYS = 256;
 const NONE: readonly never[] = [];
 
-/** Passes a row without labels and samples for each of the sorted keys, once. */
+/** Passes a row without labels and samples for each of the sorted keys, once. It is valid until the next one. */
 function* passKeys(keys: readonly string[], take: TakeRow): Steps {
+  const row = { key: "", labels: NONE, count: 0, pieces: NONE };
   for (let at = 0; at < keys.length; at++) {
-    const key = keys[at]!;
-    const steps =
-      at > 0 && key === keys[at - 1] ? TAKEN : take({ key, labels: NONE, count: 0, pieces: NONE });
+    row.key = keys[at]!;
+    const steps = at > 0 && row.key === keys[at - 1] ? TAKEN : take(row);
     if (steps !== TAKEN) yield* steps;
     if (at % STEP_KEYS === 0) yield;
   }

@@ -26,30 +26,30 @@ function* mergeSort<T>(
   isBefore: (one: T, other: T) => boolean,
   compare: ((one: T, other: T) => number) | undefined,
 ): Steps<T[]> {
-  const runItems = compare === undefined ? STEP_TEXTS : STEP_ITEMS;
-  let runs: T[] = [];
-  for (let at = 0; at < items.length; at += runItems, yield)
-    addRun(runs, items.slice(at, at + runItems), isBefore, compare);
-  let merged: T[] = [];
-  for (let length = runItems; length < runs.length; length *= 2) {
-    for (let start = 0; start < runs.length; start += 2 * length)
-      for (const merge = new RunMerge(runs, start, length); merge.moveSome(merged, isBefore); )
-        yield;
+  const pieceItems = compare === undefined ? STEP_TEXTS : STEP_ITEMS;
+  let runs = new Array<T>(items.length);
+  /** A run lasts as long as the sorted pieces continue each other. */
+  let starts: number[] = [];
+  for (let at = 0; at < items.length; at += pieceItems, yield) {
+    const piece = items.slice(at, at + pieceItems);
+    if (!isSorted(piece, isBefore)) piece.sort(compare);
+    if (at === 0 || isBefore(piece[0]!, runs[at - 1]!)) starts.push(at);
+    for (let index = 0; index < piece.length; index++) runs[at + index] = piece[index]!;
+  }
+  for (let merged = new Array<T>(items.length); starts.length > 1; ) {
+    for (let at = 0; at < starts.length; at += 2) {
+      const merge = new RunMerge(runs, starts[at]!, starts[at + 1], starts[at + 2]);
+      while (merge.moveSome(merged, isBefore)) yield;
+    }
+    starts = starts.filter((_, at) => at % 2 === 0);
     [runs, merged] = [merged, runs];
   }
   return runs;
 }
 
-function addRun<T>(
-  runs: T[],
-  run: T[],
-  isBefore: (one: T, other: T) => boolean,
-  compare: ((one: T, other: T) => number) | undefined,
-): void {
-  let sortedCount = 1;
-  while (sortedCount < run.length && !isBefore(run[sortedCount]!, run[sortedCount - 1]!))
-    sortedCount++;
-  for (const item of sortedCount < run.length ? run.sort(compare) : run) runs.push(item);
+function isSorted<T>(items: readonly T[], isBefore: (one: T, other: T) => boolean): boolean {
+  for (let at = 1; at < items.length; at++) if (isBefore(items[at]!, items[at - 1]!)) return false;
+  return true;
 }
 
 /** Merges two neighbouring runs into the same places of another array. */
@@ -60,11 +60,11 @@ class RunMerge<T> {
   #left: number;
   #right: number;
 
-  constructor(runs: readonly T[], start: number, length: number) {
+  constructor(runs: readonly T[], start: number, middle = runs.length, end = runs.length) {
     this.#runs = runs;
     this.#left = start;
-    this.#right = this.#middle = Math.min(runs.length, start + length);
-    this.#end = Math.min(runs.length, start + 2 * length);
+    this.#right = this.#middle = middle;
+    this.#end = end;
   }
 
   /** Returns false if no item was left. */
