@@ -277,21 +277,22 @@ describe.each([
   ])("twa is as before once single commands have loaded its history %s", async (_, placeOf) => {
     const adds = times(40, (at) => `TS.ADD s ${3 + 10 * at} ${(at * at) % 17}`);
     await create("s", 50, 100, ["twa"]);
-    await ask(...adds, lengthen);
+    await ask("TS.CREATE d; TS.CREATERULE s d AGGREGATION count 5000", ...adds, lengthen);
     const before = await resultsOf("s", ["twa"]);
-    await ask(...times(40, (at) => adds[placeOf(at)]!));
+    for (const at of adds.keys())
+      expect(await text(adds[placeOf(at)]!, "TS.GET d LATEST")).toBe("0,40");
     expect(await resultsOf("s", ["twa"])).toEqual(before);
   });
 
   test.each([
-    ["lacks samples", "TS.ADD s 190 7", "TS.ADD s 200 7"],
-    ["has no result", "TS.ADD s 190 7; TS.DEL s:twa 100 100", "TS.ADD s 200 7"],
-    ["has lost only the sample before it", "PING", "TS.ADD s 200 7"],
-  ])("a sample at a lost time leaves a neighbouring twa that %s", async (_, first, second) => {
+    ["lacks samples", "TS.ADD s 190 7"],
+    ["has no result", "TS.ADD s 190 7; TS.DEL s:twa 100 100"],
+    ["has lost only the sample before it", "TS.DEL s 900 900"],
+  ])("a sample at a lost time leaves a neighbouring twa that %s", async (_, lines) => {
     await create("s", 90, 100, ["twa"]);
-    await ask(load, lengthen, first);
+    await ask(load, lengthen, lines);
     const before = await resultsOf("s", ["twa"]);
-    await ask(second);
+    await ask("TS.ADD s 200 7");
     expect(await resultsOf("s", ["twa"])).toEqual(before);
   });
 
