@@ -1,6 +1,7 @@
 /**
  * `npm run build [-- options of bun build]`: makes dist/dkv, the server and its tools in one file that runs without Node,
  * Bun and node_modules. `npm run build -- --target=bun-linux-arm64` builds for another platform, where its Bun can be had.
+ * Without `--outfile` it also makes the Debian package, dist/dkv.deb.
  */
 import { spawnSync } from "node:child_process";
 import { mkdtempSync, rmSync, statSync, writeFileSync } from "node:fs";
@@ -54,3 +55,8 @@ if (status === 0) {
   say(`dkv: ${output} is ready, ${megabytes} MB; try ${output} --help`);
 }
 process.exitCode = status ?? 1;
+if (status === 0 && given === undefined) {
+  const words = ["scripts/debian-package.ts", output];
+  process.exitCode =
+    spawnSync(findBun(), words, { cwd: ROOT, stdio: ["ignore", 2, 2] }).status ?? 1;
+}

@@ -54,6 +54,14 @@ const CAMPAIGNS = {
     about: "the image and the compose files, in containers",
     run: () => run("compose.mjs"),
   },
+  production: {
+    about: "the Debian package and docs/production.md, on three machines with systemd",
+    run() {
+      run("build.mjs");
+      for (const flags of [[], ["--tls"]])
+        run("run-campaign.mjs", ["test/production/main.ts", ...flags]);
+    },
+  },
   sentinel: {
     about: "five client libraries through failovers, on dkv and on Redis",
     run: () => run("run-campaign.mjs", ["test/server/sentinel/campaign/main.ts"]),

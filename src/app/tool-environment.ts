@@ -4,7 +4,10 @@ import { join } from "node:path";
 import { SystemClock } from "../base/clock.ts";
 import { DiskFileSystem } from "../base/disk/file-system.ts";
 import { LineFile } from "../base/disk/line-file.ts";
+import { LocalSystem } from "../base/process/local-system.ts";
+import { parseZookeeperAddress } from "../cluster/coordination/zookeeper-address.ts";
 import type { RecoveryEnvironment } from "../tools/cluster/recover-command.ts";
+import type { SetupEnvironment } from "../tools/setup/setup-commands.ts";
 
 const HISTORY_NAME = ".dkv_history";
 const HISTORY_LINES_MAX = 1000;
@@ -15,14 +18,20 @@ export interface ProcessParts {
   random(): number;
 }
 
-export function toolEnvironment({ command, variables, random }: ProcessParts): RecoveryEnvironment {
+export function toolEnvironment({
+  command,
+  variables,
+  random,
+}: ProcessParts): RecoveryEnvironment & SetupEnvironment {
   const historyPath = variables["DKV_CLI_HISTORY"] ?? join(homedir(), HISTORY_NAME);
-  const environment: RecoveryEnvironment = {
+  const environment: RecoveryEnvironment & SetupEnvironment = {
     command,
     variables,
     random,
     clock: new SystemClock(),
     fileSystem: new DiskFileSystem(),
+    system: new LocalSystem(),
+    checkZookeeperAddress: parseZookeeperAddress,
     stdin: process.stdin,
     stdout: process.stdout,
     stderr: process.stderr,

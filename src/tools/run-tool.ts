@@ -7,13 +7,14 @@ import { clusterCommand } from "./cluster/cluster-command.ts";
 import type { RecoveryEnvironment } from "./cluster/recover-command.ts";
 import type { ToolEnvironment } from "./environment.ts";
 import { importCommand } from "./import/import-command.ts";
+import type { SetupEnvironment } from "./setup/setup-commands.ts";
 import { EXIT_NOT_DONE, EXIT_OK, ToolError } from "./tool-error.ts";
 import { verifyCommand } from "./verify/verify-command.ts";
 
 /** Runs `argv[0]` with the words behind it; the exit status. */
 export async function runTool(
   argv: readonly string[],
-  environment: RecoveryEnvironment,
+  environment: RecoveryEnvironment & SetupEnvironment,
 ): Promise<number> {
   const { command, stdout, stderr } = environment;
   let status = EXIT_OK;

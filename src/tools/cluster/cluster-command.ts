@@ -7,6 +7,7 @@ import {
   integerArgument,
 } from "../client/connection-options.ts";
 import type { ToolEnvironment } from "../environment.ts";
+import { addSetupCommands, type SetupEnvironment } from "../setup/setup-commands.ts";
 import { type Style, styleFor } from "../terminal/text-table.ts";
 import { EXIT_FAILED, EXIT_OK } from "../tool-error.ts";
 import { type ClusterPicture, withCamera } from "./cluster-picture.ts";
@@ -36,7 +37,10 @@ const TIMEOUT_SECONDS_MAX = 600;
 
 type Keep = (status: number) => void;
 
-export function clusterCommand(environment: RecoveryEnvironment, keep: Keep): Command {
+export function clusterCommand(
+  environment: RecoveryEnvironment & SetupEnvironment,
+  keep: Keep,
+): Command {
   const { command } = environment;
   const cluster = new Command("cluster")
     .helpOption("--help", "show this help")
@@ -49,6 +53,7 @@ export function clusterCommand(environment: RecoveryEnvironment, keep: Keep): Co
 Exit status: 0 done, 1 the cluster does not serve all slots or refuses, 2 no node answers or wrong arguments.
 
 Examples:
+  ${command} cluster init db1 db2 db3
   ${command} cluster status -p 7000
   ${command} cluster status -p 7000 --json | jq '.sets[].nodes[] | select(.role == "writer")'
   ${command} cluster watch -p 7000
@@ -63,6 +68,7 @@ Examples:
   addMoveCommands(cluster, environment, keep);
   addRecoverCommand(cluster, environment, keep);
   addMendCommand(cluster, environment, keep);
+  addSetupCommands(cluster, environment);
   return cluster;
 }
 

@@ -1,0 +1,141 @@
+/**
+ * `cluster init`: writes a new folder, whole or not at all, for its user alone.
+ *
+ *     password, backup.key, ca.pem, ca.key      for the operator; no machine gets ca.key
+ *     <host>/                                   for `cluster install`
+ */
+import { isIP } from "node:net";
+import { join } from "node:path";
+import type { LocalSystem } from "../../base/process/local-system.ts";
+import { Config } from "../../config/config.ts";
+import { ToolError } from "../tool-error.ts";
+import { dkvConf, PLACES, PORTS, type SetupPlan, secretsConf, zooCfg } from "./machine-files.ts";
+
+/** The last label is not a number, so a mistyped address is not a name. */
+const HOST_NAME = /^([a-z\d][a-z\d-]*\.)*(?!\d+$)[a-z\d][a-z\d-]*$/i;
+const LOCAL_HOST = /^(localhost|127\.[\d.]+|0\.0\.0\.0|::1?)$|%/i;
+const NEW_CERTIFICATE =
+  "req -x509 -config /dev/null -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -days 3650";
+
+export function initCluster(plan: SetupPlan, system: LocalSystem): void {
+  checkHosts(plan);
+  checkDirectives(plan);
+  if (system.exists(plan.out))
+    throw new ToolError(`${plan.out} exists, and may have the secrets of a running cluster`, {
+      hint: "Name a new folder with --out.",
+    });
+  system.makeDirectory(plan.out);
+  try {
+    writeFolders(plan, system);
+    if (plan.tls) writeCertificates(plan, system);
+  } catch (error) {
+    system.removeTree(plan.out);
+    throw error;
+  }
+}
+
+function checkHosts({ hosts, zones }: SetupPlan): void {
+  for (const host of hosts) {
+    if ((isIP(host) === 0 && !HOST_NAME.test(host)) || LOCAL_HOST.test(host))
+      throw new ToolError(`other machines cannot reach '${host}'`, {
+        hint: "Give a host name or an address, without a port.",
+      });
+  }
+  if (new Set(hosts.map((host) => host.toLowerCase())).size < hosts.length)
+    throw new ToolError("a host is named twice", { hint: "Name three different machines." });
+  if (zones !== undefined && zones.length !== hosts.length)
+    throw new ToolError("--zones needs three names", { hint: "Give one for each host: a,b,c." });
+}
+
+function checkDirectives({ hosts, zones, backupTo }: SetupPlan): void {
+  const load = (flag: string) => Config.load({ argv: [flag], environment: {} });
+  for (const host of hosts) load(`--cluster-machine=${host}`);
+  for (const zone of zones ?? []) load(`--availability-zone=${zone}`);
+  if (backupTo === undefined) return;
+  const place = load(`--backup-to=${backupTo}`).get("backup-to");
+  if (!place.startsWith("s3://") && !place.startsWith(`${PLACES.backups}/`))
+    throw new ToolError(`the service cannot write a backup to '${backupTo}'`, {
+      hint: `Give s3://bucket/prefix, or a folder below a shared mount at ${PLACES.backups}.`,
+    });
+}
+
+function writeFolders(plan: SetupPlan, system: LocalSystem): void {
+  const password = system.makeSecret();
+  const backupKey = `${system.makeSecret()}\n`;
+  const secrets = secretsConf(password, () => system.makeSecret());
+  system.create(join(plan.out, "password"), `${password}\n`);
+  system.create(join(plan.out, "backup.key"), backupKey);
+  for (const [index, host] of plan.hosts.entries()) {
+    const folder = join(plan.out, host);
+    system.makeDirectory(folder);
+    system.create(join(folder, "dkv.conf"), dkvConf(plan, index));
+    system.create(join(folder, "secrets.conf"), secrets);
+    system.create(join(folder, "backup.key"), backupKey);
+    if (plan.zookeeper !== undefined) continue;
+    system.create(join(folder, "zoo.cfg"), zooCfg(plan, index));
+    system.create(join(folder, "myid"), `${index + 1}\n`);
+  }
+}
+
+function writeCertificates(plan: SetupPlan, system: LocalSystem): void {
+  const authority = join(plan.out, "ca");
+  makeCertificate(system, authority, [
+    ...["-subj", "/CN=dkv-authority"],
+    ...["-addext", "basicConstraints=critical,CA:TRUE"],
+    ...["-addext", "keyUsage=critical,keyCertSign"],
+  ]);
+  const trusted = system.read(`${authority}.pem`);
+  for (const host of plan.hosts) {
+    const folder = join(plan.out, host);
+    const name = `${isIP(host) === 0 ? "DNS" : "IP"}:${host}`;
+    makeCertificate(system, join(folder, "node"), [
+      ...["-subj", "/CN=dkv-node", "-CA", `${authority}.pem`, "-CAkey", `${authority}.key`],
+      ...["-addext", "basicConstraints=CA:FALSE"],
+      ...["-addext", "extendedKeyUsage=serverAuth,clientAuth"],
+      ...["-addext", `subjectAltName=${name},DNS:localhost,IP:127.0.0.1`],
+    ]);
+    system.create(join(folder, "ca.pem"), trusted);
+    if (plan.zookeeper !== undefined) continue;
+    const identity = ["node.key", "node.pem"].map((file) => system.read(join(folder, file)));
+    system.create(join(folder, "zookeeper.pem"), Buffer.concat(identity));
+    system.create(join(folder, "zookeeper-ca.pem"), trusted);
+  }
+}
+
+/** Writes `stem`.key and `stem`.pem. */
+function makeCertificate(system: LocalSystem, stem: string, options: readonly string[]): void {
+  // OpenSSL keeps the mode of a file that exists.
+  for (const ending of ["key", "pem"]) system.create(`${stem}.${ending}`, "");
+  const files = ["-keyout", `${stem}.key`, "-out", `${stem}.pem`];
+  const result = system.run("openssl", [...NEW_CERTIFICATE.split(" "), ...options, ...files]);
+  if (!result.isSuccess)
+    throw new ToolError(`cannot make a certificate: ${result.output}`, {
+      hint: "Install OpenSSL 3, which --tls needs.",
+    });
+}
+
+/** Returns the ports and the next steps, as text. */
+export function stepsAfterInit(plan: SetupPlan, command: string): string {
+  const { out, hosts, tls, zookeeper } = plan;
+  const zookeeperPorts = `; ${PORTS.zookeeper}, ${PORTS.quorum}, ${PORTS.election} (ZooKeeper)`;
+  const notes = [
+    plan.backupTo === undefined && "There is no backup yet: set backup-to in each dkv.conf.",
+    tls &&
+      zookeeper !== undefined &&
+      "The link to your ZooKeeper has no TLS yet: set zookeeper-tls and its files in each dkv.conf.",
+  ].filter(Boolean);
+  return `Wrote ${out}. Keep it safe: it has the password and the backup's key, and replaces a lost machine.
+
+Open these TCP ports:
+  for clients             ${PORTS.client}; ${PORTS.sentinel} (Sentinel)
+  for operators           ${PORTS.http} (metrics, probes, console)
+  between the three only  ${PORTS.peer}${zookeeper === undefined ? zookeeperPorts : ""}
+
+Install dkv.deb on each machine, copy its folder there, and run:
+${hosts.map((host) => `  on ${host}: sudo dkv cluster install ${host}`).join("\n")}
+
+Then:
+  export DKV_CLI_AUTH=$(cat ${join(out, "password")})
+  ${command} cluster status -h ${hosts.join(",")}${tls ? ` --tls --cacert ${join(out, "ca.pem")}` : ""}
+${notes.map((note) => `\n${note}\n`).join("")}`;
+}

@@ -1,0 +1,119 @@
+/** The configuration of one machine of a new cluster, and its places in the Debian package (deploy/debian). */
+import { isIPv6 } from "node:net";
+import { quoteArgument } from "../../config/quoting.ts";
+
+export const PLACES = {
+  settings: "/etc/dkv",
+  data: "/var/lib/dkv/data",
+  backups: "/var/backups/dkv",
+  zookeeperSettings: "/etc/dkv-zookeeper",
+  zookeeperData: "/var/lib/dkv-zookeeper",
+  zookeeperProgram: "/usr/lib/dkv/zookeeper",
+} as const;
+
+export const PORTS = {
+  client: 6379,
+  sentinel: 26_379,
+  http: 8080,
+  peer: 16_379,
+  zookeeper: 2181,
+  quorum: 2888,
+  election: 3888,
+} as const;
+
+export interface SetupPlan {
+  readonly hosts: readonly string[];
+  /** The folder to create. */
+  readonly out: string;
+  readonly tls?: boolean;
+  /** An existing ensemble. Undefined: each machine runs a server. */
+  readonly zookeeper?: string;
+  readonly backupTo?: string;
+  /** One for each host. */
+  readonly zones?: readonly string[];
+}
+
+const withPort = (host: string, port: number) => `${isIPv6(host) ? `[${host}]` : host}:${port}`;
+
+export function dkvConf(plan: SetupPlan, index: number): string {
+  const servers = plan.hosts.map((host) => withPort(host, PORTS.zookeeper));
+  const backup =
+    plan.backupTo === undefined
+      ? "# backup-to s3://bucket/dkv"
+      : `backup-to ${quoteArgument(plan.backupTo)}`;
+  return `# After a change, on one machine at a time: systemctl restart dkv
+include secrets.conf
+dir ${PLACES.data}
+redis-compatibility 7.4
+
+port ${plan.tls ? 0 : PORTS.client}
+peer-port ${PORTS.peer}
+sentinel-port ${PORTS.sentinel}
+http-port ${PORTS.http}
+
+cluster-enabled yes
+cluster-mode plain
+# Redis's hash, in case the cluster is sharded later. It cannot be changed.
+cluster-slot-hash crc16
+cluster-announce-ip ${plan.hosts[index]}
+cluster-machine ${plan.hosts[index]}
+availability-zone ${quoteArgument(plan.zones?.[index] ?? "")}
+zookeeper ${quoteArgument(plan.zookeeper ?? `${servers.join(",")}/dkv`)}
+
+${backup}
+backup-key-file ${PLACES.settings}/backup.key
+${plan.tls ? tlsDirectives(plan) : ""}`;
+}
+
+function tlsDirectives(plan: SetupPlan): string {
+  return `
+tls-port ${PORTS.client}
+tls-cert-file ${PLACES.settings}/node.pem
+tls-key-file ${PLACES.settings}/node.key
+tls-ca-cert-file ${PLACES.settings}/ca.pem
+# Clients log in by password, on the console too.
+tls-auth-clients no
+http-console yes
+tls-cluster yes
+sentinel-tls yes
+http-tls yes
+zookeeper-tls ${plan.zookeeper === undefined ? "yes" : "no"}
+`;
+}
+
+export function secretsConf(password: string, makeSecret: () => string): string {
+  return `requirepass ${password}
+sentinel-password ${password}
+cluster-secret ${makeSecret()}
+zookeeper-auth dkv:${makeSecret()}
+`;
+}
+
+const ZOOKEEPER_TLS = `secureClientPort=${PORTS.zookeeper}
+serverCnxnFactory=org.apache.zookeeper.server.NettyServerCnxnFactory
+sslQuorum=true
+ssl.keyStore.location=${PLACES.zookeeperSettings}/zookeeper.pem
+ssl.trustStore.location=${PLACES.zookeeperSettings}/zookeeper-ca.pem
+ssl.quorum.keyStore.location=${PLACES.zookeeperSettings}/zookeeper.pem
+ssl.quorum.trustStore.location=${PLACES.zookeeperSettings}/zookeeper-ca.pem
+# The CA signs only these machines. A check of their names would need reverse DNS.
+ssl.hostnameVerification=false
+ssl.quorum.hostnameVerification=false`;
+
+export function zooCfg({ hosts, tls }: SetupPlan, own: number): string {
+  const servers = hosts
+    .with(own, "0.0.0.0")
+    .map((host, index) => `server.${index + 1}=${withPort(host, PORTS.quorum)}:${PORTS.election}`);
+  return `dataDir=${PLACES.zookeeperData}
+# This machine is 0.0.0.0. Its name may resolve to 127.0.1.1 here, and the others would be told to dial that.
+${servers.join("\n")}
+# Followers notice a silent leader after 2 s.
+tickTime=500
+syncLimit=4
+initLimit=40
+maxSessionTimeout=40000
+autopurge.purgeInterval=24
+admin.enableServer=false
+${tls ? ZOOKEEPER_TLS : `clientPort=${PORTS.zookeeper}`}
+`;
+}

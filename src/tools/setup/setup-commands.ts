@@ -1,0 +1,86 @@
+/** `cluster init` and `cluster install`: their options and help. */
+import type { Command } from "commander";
+import { StartupError } from "../../base/errors.ts";
+import type { LocalSystem } from "../../base/process/local-system.ts";
+import type { ToolEnvironment } from "../environment.ts";
+import { ToolError } from "../tool-error.ts";
+import { initCluster, stepsAfterInit } from "./init-cluster.ts";
+import { installMachine } from "./install-machine.ts";
+import { PLACES, type SetupPlan } from "./machine-files.ts";
+
+export interface SetupEnvironment extends ToolEnvironment {
+  readonly system: LocalSystem;
+  /** Throws StartupError if a node would refuse this value of `zookeeper`. */
+  checkZookeeperAddress(address: string): void;
+}
+
+export function addSetupCommands(cluster: Command, environment: SetupEnvironment): void {
+  addInit(cluster, environment);
+  addInstall(cluster, environment);
+}
+
+function addInit(cluster: Command, environment: SetupEnvironment): void {
+  const { command, system, stdout } = environment;
+  const init = cluster
+    .command("init")
+    .description("Writes the settings and secrets for three machines that look like one Redis.")
+    .argument("<host1>", "a name or address by which clients and the other machines reach it")
+    .argument("<host2>", "the second machine")
+    .argument("<host3>", "the third machine")
+    .option("--out <folder>", "the folder to create", "dkv-cluster")
+    .option("--tls", "make a CA and certificates, and use TLS on every port; needs OpenSSL 3")
+    .option("--zookeeper <address>", "use this ensemble, and run none: host:port,…/path")
+    .option("--backup-to <place>", `s3://bucket/prefix, or a shared folder below ${PLACES.backups}`)
+    .option("--zones <names>", "the zone of each host, with commas", (text) => text.split(","))
+    .addHelpText(
+      "after",
+      `
+It connects to nothing and overwrites nothing. Each machine gets a folder for \`cluster install\`.
+Exit status: 0 written, 2 nothing was written.
+
+Examples:
+  ${command} cluster init 10.0.0.1 10.0.0.2 10.0.0.3
+  ${command} cluster init db1 db2 db3 --tls --backup-to s3://bucket/dkv`,
+    );
+  init.action(() =>
+    explainFailure(() => {
+      const plan = { ...init.opts<Omit<SetupPlan, "hosts">>(), hosts: init.args };
+      if (plan.zookeeper !== undefined) environment.checkZookeeperAddress(plan.zookeeper);
+      initCluster(plan, system);
+      stdout.write(stepsAfterInit(plan, command));
+    }),
+  );
+}
+
+function addInstall(cluster: Command, { system, stdout }: SetupEnvironment): void {
+  cluster
+    .command("install")
+    .description("Installs this machine's folder of `cluster init`, and starts dkv and ZooKeeper.")
+    .argument("<folder>", "the folder that is named after this machine")
+    .option("--no-address-check", "accept a host that is no address of this machine, as behind NAT")
+    .addHelpText(
+      "after",
+      `
+It needs root, systemd and dkv's Debian package. It overwrites nothing, and can be repeated.
+Exit status: 0 the services are starting, 1 systemctl has failed, 2 the folder is not installed.
+
+Example:
+  sudo dkv cluster install db1`,
+    )
+    .action((folder: string, { addressCheck }: { addressCheck: boolean }) =>
+      explainFailure(async () => {
+        stdout.write(await installMachine({ folder, addressCheck }, system));
+      }),
+    );
+}
+
+/** Turns a refused directive or a failed system call into a ToolError. */
+async function explainFailure(action: () => void | Promise<void>): Promise<void> {
+  try {
+    await action();
+  } catch (cause) {
+    if (cause instanceof StartupError || (cause instanceof Error && "syscall" in cause))
+      throw new ToolError(cause.message, { cause });
+    throw cause;
+  }
+}

@@ -1,0 +1,199 @@
+/**
+ * Runs the commands of docs/production.md with dist/dkv.deb on three machines (machines.ts). While a client writes, the
+ * primary's machine is lost and replaced, the package is upgraded and purged, and all machines are killed and booted.
+ * Every acknowledged write has to be on each node, and in the backup.
+ *
+ *     --tls                 the page's commands for TLS
+ *     --addresses           addresses in place of the names
+ *     --zookeeper FOLDER    a release of ZooKeeper for /opt/zookeeper; otherwise Debian's runs
+ */
+import assert from "node:assert/strict";
+import * as fs from "node:fs";
+import { tmpdir } from "node:os";
+import { join, resolve } from "node:path";
+import { createInterface } from "node:readline";
+import { Readable } from "node:stream";
+import { parseArgs } from "node:util";
+import { $ } from "bun";
+import { Redis } from "ioredis";
+import { runIsolated, whyNotIsolated } from "../chaos/isolation.ts";
+import { HOSTS, Machines } from "./machines.ts";
+
+const ROOT = join(import.meta.dirname, "..", "..");
+const STEP_MS_MAX = 300_000;
+const END = "end of the step";
+const { values: flags, positionals } = parseArgs({
+  allowPositionals: true,
+  options: {
+    tls: { type: "boolean" },
+    addresses: { type: "boolean" },
+    zookeeper: { type: "string" },
+  },
+});
+
+/** Returns the blocks of commands below a heading. A comment becomes a check of its line's output. */
+function blocksOf(heading: string): string[] {
+  const page = fs.readFileSync(join(ROOT, "docs/production.md"), "utf8");
+  const section = page.split("\n## ").find((each) => each.startsWith(heading))!;
+  return [...section.matchAll(/```sh\n(.*?)```/gs)].map(([, block]) =>
+    block!.replace(/ +# (.+)$/gm, " | grep -F '$1'"),
+  );
+}
+
+/** Starts the operator's bash. Returns a function that runs commands in it, and returns their output. */
+function openShell(folder: string, machines: Machines): (commands: string) => Promise<string> {
+  const env = { PATH: `${machines.programs}:/usr/sbin:/usr/bin`, HOME: folder };
+  const shell = Bun.spawn(["bash", "-e"], { cwd: folder, env, stdin: "pipe" });
+  const reader = createInterface(Readable.from(shell.stdout));
+  const lines = reader[Symbol.asyncIterator]();
+  const nameOf = (host: string) => (flags.addresses ? machines.network.addressOf(host) : host);
+  return async (commands) => {
+    console.log(`\n$ ${commands.trim()}`);
+    const limit = setTimeout(() => reader.close(), STEP_MS_MAX);
+    await shell.stdin.write(`${commands.replace(/\bdb\d\b/g, nameOf)}\necho ${END}\n`);
+    let output = "";
+    for (let line = await lines.next(); line.value !== END; line = await lines.next()) {
+      assert(!line.done, "the step has failed, or taken too long");
+      console.log(line.value);
+      output += `${line.value}\n`;
+    }
+    clearTimeout(limit);
+    return output.trim();
+  };
+}
+
+/** A client that finds the primary by Sentinel, and adds one number after the other to a set. */
+class Load {
+  readonly acknowledged: string[] = [];
+  readonly #client: Redis;
+  readonly #ended: Promise<void>;
+  #isStopping = false;
+
+  constructor(settings: string, hosts: readonly string[]) {
+    const password = fs.readFileSync(join(settings, "password"), "utf8").trim();
+    const tls = flags.tls ? { ca: fs.readFileSync(join(settings, "ca.pem")) } : undefined;
+    this.#client = new Redis({
+      sentinels: hosts.map((host) => ({ host, port: 26_379 })),
+      name: "mymaster",
+      password,
+      sentinelPassword: password,
+      commandTimeout: 5000,
+      ...(tls && { tls, sentinelTLS: tls, enableTLSForSentinelMode: true }),
+    }).on("error", () => undefined);
+    this.#ended = this.#write();
+  }
+
+  async #write(): Promise<void> {
+    for (let number = 0; !this.#isStopping; number++) {
+      const reply = await this.#client.sadd("written", number).catch(() => undefined);
+      if (reply !== undefined) this.acknowledged.push(`${number}`);
+      await Bun.sleep(25);
+    }
+  }
+
+  async expectProgress(): Promise<void> {
+    const wanted = this.acknowledged.length + 50;
+    const endMs = Date.now() + STEP_MS_MAX;
+    while (this.acknowledged.length < wanted) {
+      assert(Date.now() < endMs, "no write is acknowledged");
+      await Bun.sleep(100);
+    }
+  }
+
+  async stop(): Promise<void> {
+    this.#isStopping = true;
+    await this.#ended;
+    this.#client.disconnect();
+  }
+}
+
+async function followPage(folder: string, machines: Machines): Promise<void> {
+  const run = openShell(folder, machines);
+  const names = HOSTS.map((host) => (flags.addresses ? machines.network.addressOf(host) : host));
+  const findPrimary = async () => {
+    const [, name] = /(\S+):6379 +writer/.exec(await run("dkv cluster status $AT"))!;
+    return HOSTS[names.indexOf(name!)]!;
+  };
+  await run(blocksOf("1.")[flags.tls ? 1 : 0]!);
+  await run(blocksOf("2.")[0]!);
+  await run("ssh db1 'cat /proc/1/comm && /usr/lib/dkv/zookeeper --version && ls -l /etc/dkv*'");
+  const load = new Load(join(folder, "dkv-cluster"), names);
+  await load.expectProgress();
+  const first = await findPrimary();
+  await run(blocksOf("3.")[0]!);
+  assert.notEqual(await findPrimary(), first);
+  await run(blocksOf("4.")[0]!);
+
+  const lost = await findPrimary();
+  await machines.kill(lost);
+  machines.eraseDisk(lost);
+  await load.expectProgress();
+  await machines.boot(lost);
+  await run(blocksOf("Replace")[0]!.replaceAll("db2", lost));
+  await run(blocksOf("Upgrade")[0]!);
+
+  // The two that remain include the new machine, for dkv and for ZooKeeper.
+  const purged = HOSTS.find((host) => host !== lost)!;
+  if ((await findPrimary()) !== purged) await run(`dkv cluster failover $AT ${purged}:6379`);
+  await run(`ssh ${purged} 'systemctl stop dkv-zookeeper && dpkg --purge dkv && ! pgrep -u dkv'`);
+  await run(`ssh ${purged} 'ls /etc/dkv/dkv.conf /var/lib/dkv/data/MEMBER /var/lib/*/myid'`);
+  await load.expectProgress();
+  await run(`set_up ${purged}; wait_for_zookeeper ${purged}; wait_for_three`);
+
+  await Promise.all(HOSTS.map((host) => machines.kill(host)));
+  for (const host of HOSTS) await machines.boot(host);
+  for (const host of HOSTS) await run(`wait_for_zookeeper ${host}`);
+  await run("wait_for_three");
+  await load.expectProgress();
+  await load.stop();
+
+  const expectAllWrites = async (options: string) => {
+    await run(`dkv cli ${options} SMEMBERS written > found`);
+    const found = new Set(fs.readFileSync(join(folder, "found"), "utf8").split("\n"));
+    assert.deepEqual(new Set(load.acknowledged).difference(found), new Set());
+  };
+  for (const host of HOSTS) await expectAllWrites(`\${AT/db1,db2,db3/${host}}`);
+  await run(`dkv cli $AT SAVE
+dkv restore ${machines.backups}/main --key-file dkv-cluster/backup.key --dir restored
+unset DKV_CLI_AUTH
+dkv --dir restored --bind 127.0.0.1 --cluster-slot-hash crc16 --daemonize yes`);
+  await expectAllWrites("-h 127.0.0.1");
+  console.log(`\npassed: none of ${load.acknowledged.length} acknowledged writes is lost`);
+}
+
+async function runInside(folder: string, cgroup: string): Promise<number> {
+  fs.symlinkSync(join(ROOT, "dist"), join(folder, "dist"));
+  const machines = new Machines(folder, cgroup, flags.zookeeper && resolve(flags.zookeeper));
+  await machines.bootAll();
+  try {
+    await followPage(folder, machines);
+    return 0;
+  } catch (error) {
+    const logs = "journalctl -n 25 -u dkv-zookeeper; journalctl -n 25 -u dkv";
+    for (const host of HOSTS) console.log(await machines.run(host, logs).catch(String));
+    console.error(error);
+    return 1;
+  }
+}
+
+/** Makes the folder and the cgroup of the machines, and removes both after their namespaces have ended. */
+async function runOutside(): Promise<number> {
+  assert.equal(whyNotIsolated(), "");
+  assert(fs.existsSync(join(ROOT, "dist/dkv.deb")), "run npm run build first");
+  const hierarchy = (await $`findmnt --first-only -n -t cgroup2 -o TARGET`.text()).trim();
+  const [, own] = /^0::(.*)$/m.exec(fs.readFileSync("/proc/self/cgroup", "utf8"))!;
+  const cgroup = fs.mkdtempSync(join(hierarchy, own!, "dkv-production-"));
+  const folder = fs.mkdtempSync(join(tmpdir(), "dkv-production-"));
+  try {
+    return await runIsolated([...process.argv, folder, cgroup]);
+  } finally {
+    const events = join(cgroup, "cgroup.events");
+    while (fs.readFileSync(events, "utf8").includes("populated 1")) await Bun.sleep(100);
+    await $`find ${cgroup} -type d -delete`;
+    fs.rmSync(folder, { recursive: true });
+  }
+}
+
+const isInside = process.pid === 1 && positionals.length === 2;
+assert(isInside || positionals.length === 0, "expected only --tls, --addresses and --zookeeper");
+process.exit(await (isInside ? runInside(positionals[0]!, positionals[1]!) : runOutside()));

@@ -1,0 +1,54 @@
+/** Packs a stand-in for the program, and installs nothing. The campaign in test/production installs the real package. */
+import { afterAll, describe, expect, test } from "bun:test";
+import * as fs from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { $ } from "bun";
+import packageJson from "../../package.json" with { type: "json" };
+
+const SCRIPT = join(import.meta.dirname, "../../scripts/debian-package.ts");
+const ARM64_HEAD = `${"\x7fELF".padEnd(18, "\0")}\xb7\0`;
+const HAS_DPKG = Bun.which("dpkg-deb") !== null;
+if (!HAS_DPKG) console.warn("skipped: the Debian package: no dpkg-deb on the PATH");
+
+const scratch = fs.mkdtempSync(join(tmpdir(), "dkv-deb-test-"));
+afterAll(() => fs.rmSync(scratch, { recursive: true }));
+
+/** Returns the path of the package. */
+async function pack(program: string): Promise<string> {
+  const path = join(fs.mkdtempSync(join(scratch, "dist-")), "dkv");
+  fs.writeFileSync(path, program, "latin1");
+  await $`sh -c 'umask 077 && exec "$@"' sh ${process.execPath} ${SCRIPT} ${path}`.quiet();
+  return `${path}.deb`;
+}
+
+describe.skipIf(!HAS_DPKG)("the Debian package", () => {
+  test("has the program and its units, and owns neither settings nor data", async () => {
+    const file = await pack(ARM64_HEAD);
+    expect(await $`dpkg-deb --field ${file} Version Architecture`.text()).toBe(
+      `Version: ${packageJson.version}\nArchitecture: arm64\n`,
+    );
+    const files = (await $`dpkg-deb --contents ${file}`.text()).match(/^-.*/gm)!;
+    expect(files.map((line) => line.replace(/ root\/root .* \./, " ")).sort()).toEqual([
+      "-rw-r--r-- /usr/lib/systemd/system/dkv-zookeeper.service",
+      "-rw-r--r-- /usr/lib/systemd/system/dkv.service",
+      "-rw-r--r-- /usr/share/doc/dkv/copyright",
+      "-rwxr-xr-x /usr/bin/dkv",
+      "-rwxr-xr-x /usr/lib/dkv/zookeeper",
+    ]);
+    const tree = join(scratch, "tree");
+    await $`dpkg-deb --raw-extract ${file} ${tree}`;
+    expect(fs.readFileSync(join(tree, "usr/lib/systemd/system/dkv.service"), "utf8")).toContain(
+      "\nExecStart=/usr/bin/dkv /etc/dkv/dkv.conf --supervised systemd\n",
+    );
+    for (const script of ["postinst", "prerm", "postrm"])
+      expect(Bun.spawnSync(["sh", "-n", join(tree, "DEBIAN", script)]).exitCode).toBe(0);
+  });
+
+  test.each([
+    ["Windows", "MZ"],
+    ["musl", `${ARM64_HEAD}/lib/ld-musl-aarch64.so.1`],
+  ])("is left out of a build for %s", async (_, program) => {
+    expect(fs.existsSync(await pack(program))).toBe(false);
+  });
+});

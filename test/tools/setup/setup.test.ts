@@ -1,0 +1,281 @@
+import { afterEach, beforeEach, describe, expect, test } from "bun:test";
+import { createPrivateKey, X509Certificate } from "node:crypto";
+import * as fs from "node:fs";
+import { tmpdir } from "node:os";
+import { dirname, join } from "node:path";
+import { clusterSettings } from "../../../src/app/node/cluster-settings.ts";
+import { toolEnvironment } from "../../../src/app/tool-environment.ts";
+import { LocalSystem } from "../../../src/base/process/local-system.ts";
+import { Config } from "../../../src/config/config.ts";
+import { runTool } from "../../../src/tools/run-tool.ts";
+
+const HOSTS = ["db1.example", "192.0.2.2", "2001:db8::3"];
+const ZOOKEEPER = "/usr/lib/dkv/zookeeper";
+const HAS_OPENSSL = Bun.which("openssl") !== null;
+if (!HAS_OPENSSL) console.warn("skipped: cluster init --tls: no openssl on the PATH");
+
+let scratch: string;
+let out: string;
+let machine: FolderMachine;
+
+/** The second of HOSTS, with the package. Its system paths are below a folder, and it runs no program. */
+class FolderMachine extends LocalSystem {
+  readonly root = join(scratch, "machine");
+  readonly started: string[] = [];
+  version = "3.9.4";
+  failing = "";
+
+  constructor() {
+    super();
+    for (const each of ["/etc/dkv", "/etc/dkv-zookeeper", "/var/lib/dkv-zookeeper"])
+      fs.mkdirSync(this.pathOf(each), { recursive: true });
+    this.put(ZOOKEEPER);
+  }
+
+  pathOf(path: string): string {
+    return path.startsWith(scratch) ? path : join(this.root, path);
+  }
+
+  put(path: string): void {
+    fs.mkdirSync(dirname(this.pathOf(path)), { recursive: true });
+    fs.writeFileSync(this.pathOf(path), "earlier");
+  }
+
+  override isRoot = () => true;
+  override isOwnHost = (host: string) => Promise.resolve(host === HOSTS[1]);
+  override exists = (path: string) => super.exists(this.pathOf(path));
+  override list = (path: string) => super.list(this.pathOf(path));
+  override read = (path: string) => super.read(this.pathOf(path));
+  override create: LocalSystem["create"] = (path, ...rest) =>
+    super.create(this.pathOf(path), ...rest);
+
+  override run(program: string, args: readonly string[]) {
+    if (program === this.failing) return { isSuccess: false, output: "broken" };
+    if (program === "systemctl") this.started.push(args.join(" "));
+    return { isSuccess: true, output: `Apache ZooKeeper, version ${this.version} 2025-08-19` };
+  }
+}
+
+beforeEach(() => {
+  scratch = fs.mkdtempSync(join(tmpdir(), "dkv-setup-"));
+  out = join(scratch, "out");
+  machine = new FolderMachine();
+});
+afterEach(() => fs.rmSync(scratch, { recursive: true }));
+
+async function cluster(system: LocalSystem, ...words: string[]) {
+  const parts: unknown[] = [];
+  const output = { write: (text: unknown) => parts.push(text) };
+  const status = await runTool(["cluster", ...words], {
+    ...toolEnvironment({ command: "dkv", variables: {}, random: Math.random }),
+    ...{ system, stdout: output, stderr: output },
+  });
+  return { status, text: parts.join("") };
+}
+
+const init = (...words: string[]) => cluster(new LocalSystem(), "init", "--out", out, ...words);
+const install = (host = HOSTS[1]!, ...flags: string[]) =>
+  cluster(machine, "install", join(out, host), ...flags);
+const ending = (status: number, part: string) => ({ status, text: expect.stringContaining(part) });
+const read = (...names: string[]) => fs.readFileSync(join(out, ...names), "utf8");
+const modeOf = (path: string) => fs.statSync(path).mode & 0o777;
+const configIn = (folder: string) =>
+  Config.load({ argv: [join(folder, "dkv.conf")], environment: {} });
+
+/** Returns the content of each file below the folder, by its name. */
+function filesOf(folder: string): Record<string, string> {
+  const names = [...new Bun.Glob("**").scanSync(folder)].sort();
+  return Object.fromEntries(
+    names.map((name) => [name, fs.readFileSync(join(folder, name), "utf8")]),
+  );
+}
+
+describe("cluster init", () => {
+  test("writes the settings of one plain cluster, for names and both kinds of addresses", async () => {
+    const backup = "/var/backups/dkv/a b";
+    const result = await init(...HOSTS, "--zones", "z 0,z 1,z 2", "--backup-to", backup);
+    expect(result).toEqual(ending(0, "16379; 2181, 2888, 3888"));
+    for (const [index, host] of HOSTS.entries()) {
+      const config = configIn(join(out, host));
+      expect(config.warnings).toEqual([]);
+      expect(clusterSettings(config, { addresses: [], readText: read })).toMatchObject({
+        shape: { mode: "plain", replicationFactor: 3, writeQuorum: 2 },
+        announced: { host, port: 6379, peerPort: 16_379 },
+        zookeeper: { servers: HOSTS.map((each) => ({ host: each, port: 2181 })), chroot: "/dkv" },
+      });
+      expect(config.get("availability-zone")).toBe(`z ${index}`);
+      expect(config.get("backup-to")).toBe(backup);
+      expect(read(host, "myid")).toBe(`${index + 1}\n`);
+      const servers = ["db1.example", "192.0.2.2", "[2001:db8::3]"].with(index, "0.0.0.0");
+      expect(read(host, "zoo.cfg")).toContain(
+        servers.map((server, at) => `server.${at + 1}=${server}:2888:3888\n`).join(""),
+      );
+      expect(read(host, "secrets.conf")).toBe(read(HOSTS[0]!, "secrets.conf"));
+      expect(read(host, "backup.key")).toBe(read("backup.key"));
+    }
+  });
+
+  test("makes four different secrets, prints none, and lets no other user read them", async () => {
+    const { text } = await init(...HOSTS);
+    const config = configIn(join(out, HOSTS[0]!));
+    const password = read("password").trim();
+    expect(config.get("requirepass")).toBe(password);
+    expect(config.get("sentinel-password")).toBe(password);
+    const all = [
+      password,
+      read("backup.key"),
+      config.get("cluster-secret"),
+      config.get("zookeeper-auth"),
+    ];
+    expect(new Set(all.join().match(/[\da-f]{64}/g)).size).toBe(4);
+    expect(text).not.toMatch(/[\da-f]{64}/);
+    expect(modeOf(out)).toBe(0o700);
+    for (const name of Object.keys(filesOf(out))) expect(modeOf(join(out, name))).toBe(0o600);
+  });
+
+  test.each([
+    ["a b", "missing required argument"],
+    ["a b c d", "too many arguments"],
+    ["a b A", "named twice"],
+    ["a b ../c", "cannot reach '../c'"],
+    ["a b c:6379", "without a port"],
+    ["a b 192.0.2.300", "cannot reach"],
+    ["a b localhost", "cannot reach"],
+    ["a b password", "EEXIST"],
+    ["a b c --zones x,y", "three names"],
+    [`a b c --zones x,y,${"z".repeat(129)}`, "128 printable"],
+    ["a b c --zookeeper zk:port", "expected host:port"],
+    ["a b c --backup-to /mnt/backup", "cannot write a backup"],
+    ["a b c --backup-to /var/backups/dkv/../other", "cannot write a backup"],
+  ])("refuses %s, and leaves nothing", async (words, problem) => {
+    expect(await init(...words.split(" "))).toEqual(ending(2, problem));
+    expect(fs.existsSync(out)).toBe(false);
+  });
+
+  test("keeps the folder of an earlier run", async () => {
+    await init(...HOSTS);
+    const before = filesOf(out);
+    expect(await init(...HOSTS)).toEqual(ending(2, "Name a new folder"));
+    expect(filesOf(out)).toEqual(before);
+  });
+
+  test("leaves nothing if OpenSSL fails", async () => {
+    machine.failing = "openssl";
+    const result = await cluster(machine, "init", "--out", out, "--tls", ...HOSTS);
+    expect(result).toEqual(ending(2, "Install OpenSSL 3"));
+    expect(fs.existsSync(out)).toBe(false);
+  });
+
+  test.skipIf(!HAS_OPENSSL)(
+    "--tls certifies each host, and leaves no port in plaintext",
+    async () => {
+      expect(await init(...HOSTS, "--tls")).toEqual(ending(0, "--tls --cacert"));
+      const authority = new X509Certificate(read("ca.pem"));
+      for (const host of HOSTS) {
+        const own = new X509Certificate(read(host, "node.pem"));
+        expect([own.verify(authority.publicKey), own.ca]).toEqual([true, false]);
+        expect(own.checkPrivateKey(createPrivateKey(read(host, "node.key")))).toBe(true);
+        expect(host === HOSTS[0] ? own.checkHost(host) : own.checkIP(host)).toBe(host);
+        expect(Object.values(filesOf(join(out, host))).join()).not.toContain(read("ca.key"));
+      }
+      for (const name of Object.keys(filesOf(out))) expect(modeOf(join(out, name))).toBe(0o600);
+
+      expect((await install()).status).toBe(0);
+      const config = configIn(machine.pathOf("/etc/dkv"));
+      expect([config.get("port"), config.get("tls-cluster")]).toEqual([0, "yes"]);
+      for (const name of ["sentinel-tls", "http-tls", "zookeeper-tls"] as const)
+        expect(config.get(name)).toBe(true);
+      const settings = read(HOSTS[1]!, "zoo.cfg") + read(HOSTS[1]!, "dkv.conf");
+      expect(settings).toContain("\nsslQuorum=true\n");
+      expect(settings).not.toContain("\nclientPort");
+      expect(settings.match(/\/etc\/\S+/g)!.filter((path) => !machine.exists(path))).toEqual([]);
+    },
+  );
+});
+
+describe("cluster install", () => {
+  test("places the files for their services, also added ones, and starts both", async () => {
+    await init(...HOSTS);
+    fs.writeFileSync(join(out, HOSTS[1]!, "credentials"), "added");
+    machine.put("/var/lib/dkv/data/lost+found");
+    expect((await install()).status).toBe(0);
+    const places = {
+      "/etc/dkv": ["backup.key", "credentials", "dkv.conf", "secrets.conf"],
+      "/etc/dkv-zookeeper": ["zoo.cfg"],
+      "/var/lib/dkv-zookeeper": ["myid"],
+    };
+    for (const [place, names] of Object.entries(places)) {
+      const folder = machine.pathOf(place);
+      const expected = names.map((name) => [name, read(HOSTS[1]!, name)]);
+      expect(filesOf(folder)).toEqual(Object.fromEntries(expected));
+      for (const name of names) expect(modeOf(join(folder, name))).toBe(0o640);
+    }
+    expect(machine.started).toEqual(["enable --now --no-block dkv-zookeeper dkv"]);
+  });
+
+  test("needs no ZooKeeper on the machine with an existing ensemble", async () => {
+    await init(...HOSTS, "--zookeeper", "zk1,zk2:2182/shop");
+    machine.failing = ZOOKEEPER;
+    expect((await install()).status).toBe(0);
+    expect(configIn(machine.pathOf("/etc/dkv")).get("zookeeper")).toBe("zk1,zk2:2182/shop");
+    expect(machine.started).toEqual(["enable --now --no-block dkv"]);
+  });
+
+  test("can be repeated after a failure, also once the node has data", async () => {
+    await init(...HOSTS);
+    machine.failing = "systemctl";
+    expect(await install()).toEqual(ending(1, "systemctl has failed: broken"));
+    machine.failing = "";
+    machine.put("/var/lib/dkv/data/MEMBER");
+    expect(await install()).toEqual(ending(0, "Starting"));
+  });
+
+  test("takes another host's folder only with --no-address-check", async () => {
+    await init(...HOSTS);
+    expect(await install(HOSTS[0])).toEqual(ending(2, "the folder is for db1.example"));
+    expect((await install(HOSTS[0], "--no-address-check")).status).toBe(0);
+  });
+
+  test.each([
+    ["3.8.0", true],
+    ["3.9.4", false],
+    ["3.10.0", false],
+  ])("warns of ZooKeeper %s: %p", async (version, isOld) => {
+    await init(...HOSTS);
+    machine.version = version;
+    const { status, text } = await install();
+    expect([status, text.includes("Warning")]).toEqual([0, isOld]);
+  });
+
+  test.each<[string, () => unknown]>([
+    ["only root", () => Object.assign(machine, { isRoot: () => false })],
+    ["package is not installed", () => fs.rmSync(machine.pathOf(ZOOKEEPER))],
+    ["has no dkv.conf", () => fs.rmSync(join(out, HOSTS[1]!, "dkv.conf"))],
+    ["nonsense", () => fs.appendFileSync(join(out, HOSTS[1]!, "dkv.conf"), "nonsense 1\n")],
+    ["other settings: /etc/dkv/secrets.conf", () => machine.put("/etc/dkv/secrets.conf")],
+    ["dkv/data has the data of another", () => machine.put("/var/lib/dkv/data/MANIFEST")],
+    ["version-2 has the data", () => machine.put("/var/lib/dkv-zookeeper/version-2/log.1")],
+    ["ZooKeeper cannot run", () => Object.assign(machine, { failing: ZOOKEEPER })],
+  ])("says '%s', and changes nothing", async (problem, prepare) => {
+    await init(...HOSTS);
+    prepare();
+    const before = filesOf(machine.root);
+    expect(await install()).toEqual(ending(2, problem));
+    expect([filesOf(machine.root), machine.started]).toEqual([before, []]);
+  });
+});
+
+test.each(["init", "install"])("cluster %s --help has an example", async (name) => {
+  const { status, text } = await cluster(machine, name, "--help");
+  expect([status, text]).toEqual([0, expect.stringMatching(/\nExamples?:\n {2}\S/)]);
+});
+
+test("LocalSystem.isOwnHost tells this machine's addresses from others", async () => {
+  const answers = ["127.0.1.1", "2001:db8::3"].map((host) => new LocalSystem().isOwnHost(host));
+  expect(await Promise.all(answers)).toEqual([true, false]);
+});
+
+test("LocalSystem.create keeps a file that exists", () => {
+  expect(() => machine.create(ZOOKEEPER, "later")).toThrow("EEXIST");
+  expect(`${machine.read(ZOOKEEPER)}`).toBe("earlier");
+});
