@@ -85,8 +85,8 @@ export class OpenLevel {
   }
 }
 
-function sumOf(tables: Iterable<TableMeta>, sizeOf: (table: TableMeta) => number): number {
+const sumOf = (tables: Iterable<TableMeta>, sizeOf: (table: TableMeta) => number): number => {
   let sum = 0;
   for (const table of tables) sum += sizeOf(table);
   return sum;
-}
+};
