@@ -57,6 +57,8 @@ function pack(path: string): number {
   process.umask(0o022);
   const scratch = fs.mkdtempSync(join(tmpdir(), "dkv-deb-"));
   try {
+    // dpkg-deb refuses folders that have inherited the setgid bit.
+    fs.chmodSync(scratch, 0o700);
     const tree = join(scratch, "tree");
     fillTree(tree, program, architecture);
     const output = join(dirname(path), "dkv.deb");

@@ -15,10 +15,10 @@ const scratch = fs.mkdtempSync(join(tmpdir(), "dkv-deb-test-"));
 afterAll(() => fs.rmSync(scratch, { recursive: true }));
 
 /** Returns the path of the package. */
-async function pack(program: string): Promise<string> {
+async function pack(program: string, ...variables: string[]): Promise<string> {
   const path = join(fs.mkdtempSync(join(scratch, "dist-")), "dkv");
   fs.writeFileSync(path, program, "latin1");
-  await $`sh -c 'umask 077 && exec "$@"' sh ${process.execPath} ${SCRIPT} ${path}`.quiet();
+  await $`sh -c 'umask 077 && exec "$@"' sh env ${variables} ${process.execPath} ${SCRIPT} ${path}`.quiet();
   return `${path}.deb`;
 }
 
@@ -43,6 +43,17 @@ describe.skipIf(!HAS_DPKG)("the Debian package", () => {
     );
     for (const script of ["postinst", "prerm", "postrm"])
       expect(Bun.spawnSync(["sh", "-n", join(tree, "DEBIAN", script)]).exitCode).toBe(0);
+  });
+
+  test("is made in a temporary folder that passes on its group, as volumes of Kubernetes do", async () => {
+    const shared = join(scratch, "shared");
+    await $`sh -c 'mkdir -m 2775 "$0"' ${shared}`;
+    const file = await pack(ARM64_HEAD, `TMPDIR=${shared}`);
+    expect(await $`dpkg-deb --contents ${file}`.text()).not.toContain("r-s");
+  });
+
+  test("is left out without dpkg-deb", async () => {
+    expect(fs.existsSync(await pack(ARM64_HEAD, `PATH=${scratch}`))).toBe(false);
   });
 
   test.each([

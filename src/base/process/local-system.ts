@@ -36,6 +36,10 @@ export class LocalSystem {
     return fs.existsSync(path);
   }
 
+  isFile(path: string): boolean {
+    return fs.statSync(path).isFile();
+  }
+
   list(directory: string): string[] {
     return fs.readdirSync(directory).sort();
   }

@@ -4,16 +4,16 @@
  *     password, backup.key, ca.pem, ca.key      for the operator; no machine gets ca.key
  *     <host>/                                   for `cluster install`
  */
-import { isIP } from "node:net";
+import { isIP, isIPv6 } from "node:net";
 import { join } from "node:path";
 import type { LocalSystem } from "../../base/process/local-system.ts";
 import { Config } from "../../config/config.ts";
 import { ToolError } from "../tool-error.ts";
 import { dkvConf, PLACES, PORTS, type SetupPlan, secretsConf, zooCfg } from "./machine-files.ts";
 
-/** The last label is not a number, so a mistyped address is not a name. */
-const HOST_NAME = /^([a-z\d][a-z\d-]*\.)*(?!\d+$)[a-z\d][a-z\d-]*$/i;
-const LOCAL_HOST = /^(localhost|127\.[\d.]+|0\.0\.0\.0|::1?)$|%/i;
+/** A mistyped address is not a name: the last label is no number, and does not follow three numbers alone. */
+const HOST_NAME = /^(?!(\d+\.){3}[^.]*$)([a-z\d][a-z\d-]*\.)*(?!\d+$)[a-z\d][a-z\d-]*$/i;
+const LOCAL_HOST = /^(localhost|127\.[\d.]+|0\.0\.0\.0|::1?)$|%/;
 const NEW_CERTIFICATE =
   "req -x509 -config /dev/null -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -days 3650";
 
@@ -34,16 +34,21 @@ export function initCluster(plan: SetupPlan, system: LocalSystem): void {
   }
 }
 
+function normalizeHost(host: string): string {
+  if (!isIPv6(host) || host.includes("%")) return host.toLowerCase();
+  return new URL(`http://[${host}]`).hostname.slice(1, -1);
+}
+
 function checkHosts({ hosts, zones }: SetupPlan): void {
   for (const host of hosts) {
-    if ((isIP(host) === 0 && !HOST_NAME.test(host)) || LOCAL_HOST.test(host))
+    if ((isIP(host) === 0 && !HOST_NAME.test(host)) || LOCAL_HOST.test(normalizeHost(host)))
       throw new ToolError(`other machines cannot reach '${host}'`, {
         hint: "Give a host name or an address, without a port.",
       });
   }
-  if (new Set(hosts.map((host) => host.toLowerCase())).size < hosts.length)
+  if (new Set(hosts.map(normalizeHost)).size < hosts.length)
     throw new ToolError("a host is named twice", { hint: "Name three different machines." });
-  if (zones !== undefined && zones.length !== hosts.length)
+  if (zones !== undefined && (zones.length !== hosts.length || zones.includes("")))
     throw new ToolError("--zones needs three names", { hint: "Give one for each host: a,b,c." });
 }
 
@@ -114,6 +119,10 @@ function makeCertificate(system: LocalSystem, stem: string, options: readonly st
     });
 }
 
+function quoteForShell(word: string): string {
+  return /^[\w./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
+}
+
 /** Returns the ports and the next steps, as text. */
 export function stepsAfterInit(plan: SetupPlan, command: string): string {
   const { out, hosts, tls, zookeeper } = plan;
@@ -135,7 +144,7 @@ Install dkv.deb on each machine, copy its folder there, and run:
 ${hosts.map((host) => `  on ${host}: sudo dkv cluster install ${host}`).join("\n")}
 
 Then:
-  export DKV_CLI_AUTH=$(cat ${join(out, "password")})
-  ${command} cluster status -h ${hosts.join(",")}${tls ? ` --tls --cacert ${join(out, "ca.pem")}` : ""}
+  export DKV_CLI_AUTH=$(cat ${quoteForShell(join(out, "password"))})
+  ${command} cluster status -h ${hosts.join(",")}${tls ? ` --tls --cacert ${quoteForShell(join(out, "ca.pem"))}` : ""}
 ${notes.map((note) => `\n${note}\n`).join("")}`;
 }

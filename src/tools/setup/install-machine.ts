@@ -2,7 +2,7 @@
  * `cluster install`: copies a folder of `cluster init` to the places of the Debian package, and starts the services.
  * All checks come before the first write. An equal file counts as installed, so the command can be repeated.
  */
-import { join, resolve } from "node:path";
+import { basename, join, resolve } from "node:path";
 import type { LocalSystem } from "../../base/process/local-system.ts";
 import { Config } from "../../config/config.ts";
 import { EXIT_FAILED, ToolError } from "../tool-error.ts";
@@ -16,6 +16,12 @@ const ZOOKEEPER_FILES = new Map([
   ["zookeeper-ca.pem", PLACES.zookeeperSettings],
   ["myid", PLACES.zookeeperData],
 ]);
+/** The kinds of files that `cluster init` writes. */
+const NEVER_EMPTY = /^(dkv\.conf|secrets\.conf|zoo\.cfg|myid)$|\.(key|pem)$/;
+/** A setting whose value is a file beside dkv.conf or zoo.cfg. */
+const FILE_SETTING = /^[\w.-]+[ \t=]+(\/etc\/dkv(?:-zookeeper)?\/[\w.-]+)[ \t]*$/gm;
+
+const targetOf = (name: string) => join(ZOOKEEPER_FILES.get(name) ?? PLACES.settings, name);
 
 interface Installation {
   readonly folder: string;
@@ -70,13 +76,40 @@ function readFolder(folder: string, system: LocalSystem): Config {
     throw new ToolError(`${folder} has no dkv.conf`, {
       hint: "Give the folder that dkv cluster init has named after this machine.",
     });
+  for (const name of system.list(folder)) checkFile(join(folder, name), system);
+  checkComplete(folder, system);
   return Config.load({ argv: [file], environment: {} });
+}
+
+function checkFile(path: string, system: LocalSystem): void {
+  if (!system.isFile(path))
+    throw new ToolError(`${path} is not a file`, { hint: "Move it out of the folder." });
+  if (NEVER_EMPTY.test(basename(path)) && system.read(path).length === 0)
+    throw new ToolError(`${path} is empty`, { hint: "Copy the folder again." });
+}
+
+/** The services start in the background, so they would report a missing file only in their logs. */
+function checkComplete(folder: string, system: LocalSystem): void {
+  const names = system.list(folder);
+  const targets = names.map(targetOf);
+  const lacking = names
+    .filter((name) => name === "dkv.conf" || name === "zoo.cfg")
+    .flatMap((name) => [...`${system.read(join(folder, name))}`.matchAll(FILE_SETTING)])
+    .map(([, path]) => path!)
+    .filter((path) => !targets.includes(path) && !system.exists(path))
+    .map((path) => basename(path));
+  if (names.some((name) => ZOOKEEPER_FILES.has(name)))
+    lacking.push(...["zoo.cfg", "myid"].filter((name) => !names.includes(name)));
+  if (lacking.length > 0)
+    throw new ToolError(`${folder} lacks ${[...new Set(lacking)].join(", ")}`, {
+      hint: "Copy the folder again, or put each file where the settings expect it.",
+    });
 }
 
 /** Returns the files that are not installed yet. Throws ToolError if an installed one differs. */
 function missingFiles(folder: string, system: LocalSystem): { target: string; content: Buffer }[] {
   const files = system.list(folder).map((name) => ({
-    target: join(ZOOKEEPER_FILES.get(name) ?? PLACES.settings, name),
+    target: targetOf(name),
     content: system.read(join(folder, name)),
   }));
   const different = files

@@ -104,7 +104,9 @@ export function zooCfg({ hosts, tls }: SetupPlan, own: number): string {
   const servers = hosts
     .with(own, "0.0.0.0")
     .map((host, index) => `server.${index + 1}=${withPort(host, PORTS.quorum)}:${PORTS.election}`);
-  return `dataDir=${PLACES.zookeeperData}
+  // An editor's byte order mark would hide a setting in the first line from ZooKeeper.
+  return `# After a change, on one machine at a time: systemctl restart dkv-zookeeper
+dataDir=${PLACES.zookeeperData}
 # This machine is 0.0.0.0. Its name may resolve to 127.0.1.1 here, and the others would be told to dial that.
 ${servers.join("\n")}
 # Followers notice a silent leader after 2 s.

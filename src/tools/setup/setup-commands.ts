@@ -1,5 +1,5 @@
 /** `cluster init` and `cluster install`: their options and help. */
-import type { Command } from "commander";
+import { type Command, InvalidArgumentError } from "commander";
 import { StartupError } from "../../base/errors.ts";
 import type { LocalSystem } from "../../base/process/local-system.ts";
 import type { ToolEnvironment } from "../environment.ts";
@@ -19,6 +19,12 @@ export function addSetupCommands(cluster: Command, environment: SetupEnvironment
   addInstall(cluster, environment);
 }
 
+/** An empty variable in `--zookeeper $ENSEMBLE --tls` must not make a cluster without TLS. */
+function parseValue(text: string): string {
+  if (text.startsWith("-")) throw new InvalidArgumentError("Its value is missing.");
+  return text;
+}
+
 function addInit(cluster: Command, environment: SetupEnvironment): void {
   const { command, system, stdout } = environment;
   const init = cluster
@@ -27,11 +33,17 @@ function addInit(cluster: Command, environment: SetupEnvironment): void {
     .argument("<host1>", "a name or address by which clients and the other machines reach it")
     .argument("<host2>", "the second machine")
     .argument("<host3>", "the third machine")
-    .option("--out <folder>", "the folder to create", "dkv-cluster")
+    .option("--out <folder>", "the folder to create", parseValue, "dkv-cluster")
     .option("--tls", "make a CA and certificates, and use TLS on every port; needs OpenSSL 3")
-    .option("--zookeeper <address>", "use this ensemble, and run none: host:port,…/path")
+    .option(
+      "--zookeeper <address>",
+      "use this ensemble, and run none: host:port,…/path",
+      parseValue,
+    )
     .option("--backup-to <place>", `s3://bucket/prefix, or a shared folder below ${PLACES.backups}`)
-    .option("--zones <names>", "the zone of each host, with commas", (text) => text.split(","))
+    .option("--zones <names>", "the zone of each host, with commas", (text) =>
+      text.split(",").map((zone) => zone.trim()),
+    )
     .addHelpText(
       "after",
       `

@@ -78,6 +78,7 @@ const install = (host = HOSTS[1]!, ...flags: string[]) =>
   cluster(machine, "install", join(out, host), ...flags);
 const ending = (status: number, part: string) => ({ status, text: expect.stringContaining(part) });
 const read = (...names: string[]) => fs.readFileSync(join(out, ...names), "utf8");
+const ownFile = (name: string) => join(out, HOSTS[1]!, name);
 const modeOf = (path: string) => fs.statSync(path).mode & 0o777;
 const configIn = (folder: string) =>
   Config.load({ argv: [join(folder, "dkv.conf")], environment: {} });
@@ -93,7 +94,7 @@ function filesOf(folder: string): Record<string, string> {
 describe("cluster init", () => {
   test("writes the settings of one plain cluster, for names and both kinds of addresses", async () => {
     const backup = "/var/backups/dkv/a b";
-    const result = await init(...HOSTS, "--zones", "z 0,z 1,z 2", "--backup-to", backup);
+    const result = await init(...HOSTS, "--zones", "z 0, z 1 ,z 2", "--backup-to", backup);
     expect(result).toEqual(ending(0, "16379; 2181, 2888, 3888"));
     for (const [index, host] of HOSTS.entries()) {
       const config = configIn(join(out, host));
@@ -141,6 +142,12 @@ describe("cluster init", () => {
     ["a b c:6379", "without a port"],
     ["a b 192.0.2.300", "cannot reach"],
     ["a b localhost", "cannot reach"],
+    ["a b 0::1", "cannot reach"],
+    ["a b 192.0.2.3x", "cannot reach"],
+    ["a 2001:db8::1 2001:db8:0::1", "named twice"],
+    ["a b c --zones x,,z", "three names"],
+    ["a b c --zookeeper --tls", "value is missing"],
+    ["a b c --out --tls/folder", "value is missing"],
     ["a b password", "EEXIST"],
     ["a b c --zones x,y", "three names"],
     [`a b c --zones x,y,${"z".repeat(129)}`, "128 printable"],
@@ -150,6 +157,18 @@ describe("cluster init", () => {
   ])("refuses %s, and leaves nothing", async (words, problem) => {
     expect(await init(...words.split(" "))).toEqual(ending(2, problem));
     expect(fs.existsSync(out)).toBe(false);
+  });
+
+  test("prints a command that a shell can run, whatever the folder's name", async () => {
+    out = join(scratch, "Zoë's $new cluster");
+    const [line] = /export .*/.exec((await init(...HOSTS)).text)!;
+    const { stdout } = Bun.spawnSync(["sh", "-c", `${line}; echo $DKV_CLI_AUTH`]);
+    expect(`${stdout}`).toBe(read("password"));
+  });
+
+  test("begins zoo.cfg with a comment, since ZooKeeper loses a line with a byte order mark", async () => {
+    await init(...HOSTS);
+    expect(read(HOSTS[0]!, "zoo.cfg")).toStartWith("#");
   });
 
   test("keeps the folder of an earlier run", async () => {
@@ -213,6 +232,15 @@ describe("cluster install", () => {
     expect(machine.started).toEqual(["enable --now --no-block dkv-zookeeper dkv"]);
   });
 
+  test("accepts a named file that the machine has, an empty added one, and paths in comments", async () => {
+    await init(...HOSTS);
+    machine.put("/etc/dkv/aws");
+    fs.writeFileSync(ownFile("users.acl"), "");
+    const lines = "backup-s3-credentials-file /etc/dkv/aws\r\n # aclfile /etc/dkv/none\r\n";
+    fs.appendFileSync(ownFile("dkv.conf"), lines);
+    expect(await install()).toEqual(ending(0, "Starting"));
+  });
+
   test("needs no ZooKeeper on the machine with an existing ensemble", async () => {
     await init(...HOSTS, "--zookeeper", "zk1,zk2:2182/shop");
     machine.failing = ZOOKEEPER;
@@ -252,6 +280,14 @@ describe("cluster install", () => {
     ["package is not installed", () => fs.rmSync(machine.pathOf(ZOOKEEPER))],
     ["has no dkv.conf", () => fs.rmSync(join(out, HOSTS[1]!, "dkv.conf"))],
     ["nonsense", () => fs.appendFileSync(join(out, HOSTS[1]!, "dkv.conf"), "nonsense 1\n")],
+    ["lacks backup.key", () => fs.rmSync(ownFile("backup.key"))],
+    ["lacks myid", () => fs.rmSync(ownFile("myid"))],
+    ["lacks zoo.cfg", () => fs.rmSync(ownFile("zoo.cfg"))],
+    ["lacks acl", () => fs.appendFileSync(ownFile("dkv.conf"), "aclfile /etc/dkv/acl\r\n")],
+    ["lacks a.pem", () => fs.appendFileSync(ownFile("zoo.cfg"), "a=/etc/dkv-zookeeper/a.pem\n")],
+    ["secrets.conf is empty", () => fs.truncateSync(ownFile("secrets.conf"))],
+    ["dkv.conf is empty", () => fs.truncateSync(ownFile("dkv.conf"))],
+    ["copy is not a file", () => fs.mkdirSync(ownFile("copy"))],
     ["other settings: /etc/dkv/secrets.conf", () => machine.put("/etc/dkv/secrets.conf")],
     ["dkv/data has the data of another", () => machine.put("/var/lib/dkv/data/MANIFEST")],
     ["version-2 has the data", () => machine.put("/var/lib/dkv-zookeeper/version-2/log.1")],
