@@ -37,6 +37,7 @@ export class StoreStatistics {
       segmentBytes += arena.isWide ? Math.max(arena.segmentBytes, end) : arena.segmentBytes;
       indexBytes += memory.offsets.byteLength + memory.next.byteLength + memory.dead.byteLength;
       indexBytes += memory.chains.byteLength + memory.knownDeltas.byteLength;
+      indexBytes += memory.usedChains.byteLength;
     }
     return {
       segments: segmentBytes,
