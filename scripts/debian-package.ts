@@ -9,7 +9,8 @@ const ARCHITECTURES: Readonly<Record<number, string>> = { 62: "amd64", 183: "arm
 /** The name of the dynamic loader is within these bytes. */
 const ELF_HEAD_BYTES = 4096;
 
-const read = (name: string) => fs.readFileSync(join(import.meta.dirname, "..", name), "utf8");
+const read = (name: string) =>
+  fs.readFileSync(join(import.meta.dirname, "..", name), "utf8").replaceAll("\r\n", "\n");
 
 /** Returns undefined if Debian cannot run the program. */
 function architectureOf(program: Buffer): string | undefined {
@@ -48,6 +49,9 @@ function fillTree(tree: string, program: Buffer, architecture: string): void {
 
 /** Returns the exit status. */
 function pack(path: string): number {
+  const output = join(dirname(path), "dkv.deb");
+  // The package of an earlier build must not pass for this one.
+  fs.rmSync(output, { force: true });
   const program = fs.readFileSync(path);
   const architecture = architectureOf(program);
   if (architecture === undefined || Bun.which("dpkg-deb") === null) {
@@ -61,7 +65,6 @@ function pack(path: string): number {
     fs.chmodSync(scratch, 0o700);
     const tree = join(scratch, "tree");
     fillTree(tree, program, architecture);
-    const output = join(dirname(path), "dkv.deb");
     // Every dpkg reads gzip, and it packs faster than the default, xz.
     const words = ["dpkg-deb", "--root-owner-group", "-Zgzip", "-z6", "--build", tree, output];
     if (!Bun.spawnSync(words, { stderr: "inherit" }).success) return 1;
