@@ -62,6 +62,8 @@ const TIMEOUT_MS = 30_000;
  * that it does not run after its sender has given it up.
  */
 const CHECKS = 30;
+/** A check that is so late follows a long step, in which it could not see the work that units waited for. */
+const STALL_MS_MIN = 3000;
 const PENDING_MAX = 64 * 1024;
 /** A node that stops still answers other nodes' commands for this long. */
 const DRAIN_MS_MAX = 2000;
@@ -153,8 +155,13 @@ export class PeerForwarding implements Forwarder {
   serve(openLink: () => PeerLink): void {
     this.#openLink = openLink;
     const intervalMs = this.#timeoutMs / CHECKS;
+    let checkedMs = this.#clock.monotonicMs();
     this.#checks ??= this.#clock.every(intervalMs, () => {
-      for (const link of this.#links.values()) link.expire(this.#timeoutMs - 2 * intervalMs);
+      const nowMs = this.#clock.monotonicMs();
+      const hasStalled = nowMs - checkedMs > intervalMs + STALL_MS_MIN;
+      checkedMs = nowMs;
+      for (const link of this.#links.values())
+        link.expire(this.#timeoutMs - 2 * intervalMs, hasStalled);
     });
   }
 

@@ -155,14 +155,14 @@ export class PeerLink {
   }
 
   /** Ends the sessions with a unit that arrived more than `waitMsMax` ago, and work that clients no longer wait for. */
-  expire(waitMsMax: number): void {
+  expire(waitMsMax: number, hasStalled = false): void {
     const nowMs = this.#parts.server.clock.monotonicMs();
     for (const peer of [...this.#sessions]) {
       const waitedShare = (nowMs - peer.waitsSinceMs) / waitMsMax;
       if (waitedShare > 1) peer.close();
       else this.#endUnwanted(peer);
       if (waitedShare > PROLONGED_SHARE_MIN && waitedShare < PROLONGED_SHARE_MAX)
-        peer.prolongIfServed(nowMs);
+        peer.prolongIfServed(nowMs, hasStalled);
     }
   }
 

@@ -256,14 +256,14 @@ export class PeerSession implements PeerReplies {
   }
 
   /** Begins the timeouts of the units again if they wait for memory at either node or for work that will end, or their bytes are on their way. */
-  prolongIfServed(nowMs: number): void {
+  prolongIfServed(nowMs: number, hasStalled: boolean): void {
     const { work, context } = this.session;
     if (this.#units[this.#head]?.pieces?.isAwaited !== true) return;
     const { account, store, scripts } = context.server;
     // Only a script may run for ever.
     const isAtWork = store.hold.isTaken
       ? scripts.long?.invocation === undefined
-      : store.jobs.delays(work);
+      : hasStalled || store.jobs.delays(work);
     if (!this.#hasMoved && !this.#socket.hasOffered && !account.isWaiting(work) && !isAtWork)
       return;
     this.#hasMoved = false;

@@ -71,15 +71,15 @@ test("clients of two nodes that forward long values to each other are all served
 });
 
 /** Another client is served meanwhile. */
-async function outlastTimeout(): Promise<void> {
+async function outlastTimeout(turnSeconds = 1): Promise<void> {
   const other = await fixture.named();
   const { clock } = fixture.cluster;
   const realMs = clock.monotonicMs.bind(clock);
   let skippedMs = 0;
   using _ = spyOn(clock, "monotonicMs").mockImplementation(() => realMs() + skippedMs);
-  for (let second = 0; second < (1.5 * TIMEOUT_MS) / 1000; second++) {
-    skippedMs += 1000;
-    links.forwardingClock.skip(1000);
+  for (let second = 0; second < (1.5 * TIMEOUT_MS) / 1000; second += turnSeconds) {
+    skippedMs += 1000 * turnSeconds;
+    links.forwardingClock.skip(1000 * turnSeconds);
     expect(await askValue(other, "GET", `{${fixture.there}}none`)).toBeNull();
   }
 }
@@ -168,3 +168,20 @@ test("a long write whose client has left does not wait beyond the timeout", asyn
   await until("the write has ended", () => sender.heldBytes === 0);
   expect(await askValue(await fixture.named(), "STRLEN", fixture.there)).toBe("short".length);
 });
+
+test.each([
+  { turnSeconds: 12, reply: "+OK" },
+  { turnSeconds: 1, reply: "-UNKNOWN" },
+])(
+  "a write that waits beyond the timeout in turns of $turnSeconds s gets $reply",
+  async ({ turnSeconds, reply }) => {
+    const [client, operator] = [await fixture.named(), await fixture.named(1)];
+    await askValue(operator, "CLIENT", "PAUSE", "600000", "WRITE");
+    using waits = spyOn(fixture.cluster.members[1]!.server.context.clients, "unpaused");
+    const outcome = askText(client, "SET", fixture.there, "v");
+    await until("the write waits", () => waits.mock.calls.length > 0);
+    await outlastTimeout(turnSeconds);
+    await askValue(operator, "CLIENT", "UNPAUSE");
+    expect(await outcome).toStartWith(reply);
+  },
+);
