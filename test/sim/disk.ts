@@ -14,7 +14,8 @@
 import type { File, FileSystem, OpenMode, PathStatus } from "../../src/base/disk/file-system.ts";
 import { DiskError, DiskFullError, StartupError, StoreFault } from "../../src/base/errors.ts";
 import { CrashStates } from "../support/crash-states.ts";
-import { type TracedFile, TracedFileSystem } from "../support/traced-file-system.ts";
+import { flipBit } from "../support/disk-damage.ts";
+import { directoryOf, type TracedFile, TracedFileSystem } from "../support/traced-file-system.ts";
 import type { SimRandom } from "./random.ts";
 import type { SimEvent } from "./scheduler.ts";
 
@@ -38,6 +39,9 @@ export interface DiskOptions {
 
 export type DiskOperation = "read" | "write" | "sync";
 
+export const FILE_FAULTS = ["wrong bit", "zeroed block", "cut", "missing file", "EIO"] as const;
+export type FileFault = (typeof FILE_FAULTS)[number];
+
 /** Synchronous calls that the system's cache answers. */
 const CACHED_MICROS = 2;
 const SECTOR_BYTES = 512;
@@ -57,6 +61,10 @@ export class SimDisk {
   /** Bytes that others take of the capacity. */
   foreignBytes = 0;
   syncCount = 0;
+  /** An unreadable offset by path, until it is overwritten or its file is gone. */
+  readonly badSectors = new Map<string, number>();
+  /** Returns the time for which an operation on a file hangs. */
+  hangMicros: (operation: DiskOperation, path: string) => number = () => 0;
 
   constructor(random: SimRandom, options: DiskOptions) {
     this.#random = random;
@@ -86,7 +94,26 @@ export class SimDisk {
 
   /** All files are gone: another disk has been put in. */
   wipe(): void {
+    this.badSectors.clear();
     this.#load(new Map());
+  }
+
+  /** Damages a file durably, whether or not a process runs. That syncs the file, or the directory of a missing one. */
+  spoil(path: string, fault: FileFault, offset: number): void {
+    if (fault === "missing file") {
+      this.badSectors.delete(path);
+      this.#cache.remove(path);
+      this.#cache.syncDirectory(directoryOf(path));
+      return;
+    }
+    const file = this.#cache.open(path, "read-write");
+    const sector = offset - (offset % SECTOR_BYTES);
+    if (fault === "EIO") this.badSectors.set(path, offset);
+    else if (fault === "wrong bit") flipBit(file, offset);
+    else if (fault === "cut") file.truncate(offset);
+    else file.write(new Uint8Array(Math.min(SECTOR_BYTES, file.size() - sector)), sector);
+    file.sync();
+    file.close();
   }
 
   /** The next such operation fails. */
@@ -180,6 +207,7 @@ class MountedFileSystem implements FileSystem {
     // What a dead process creates is nobody's.
     const isVoid = mode === "create" && !this.#mayChange();
     const cache = isVoid ? new TracedFileSystem(new Map(), () => undefined) : this.#cache;
+    if (mode === "create" && !isVoid) this.#disk.badSectors.delete(path);
     this.#host.spend(CACHED_MICROS);
     return new MountedFile(this.#disk, cache, this.#host, cache.open(path, mode));
   }
@@ -199,11 +227,18 @@ class MountedFileSystem implements FileSystem {
   makeDirectory(): void {}
 
   rename(from: string, to: string): void {
-    if (this.#mayChange()) this.#cache.rename(from, to);
+    if (!this.#mayChange()) return;
+    this.#cache.rename(from, to);
+    const { badSectors } = this.#disk;
+    badSectors.delete(to);
+    if (badSectors.has(from)) badSectors.set(to, badSectors.get(from)!);
+    badSectors.delete(from);
   }
 
   remove(path: string): void {
-    if (this.#mayChange()) this.#cache.remove(path);
+    if (!this.#mayChange()) return;
+    this.#cache.remove(path);
+    this.#disk.badSectors.delete(path);
   }
 
   syncDirectory(path: string): void {
@@ -254,19 +289,35 @@ class MountedFile implements File {
 
   read(into: Uint8Array, position: number): number {
     if (this.#host.isAlive) {
-      this.#host.spend(this.#disk.readMicros());
+      this.#host.spend(this.#disk.readMicros() + this.#hangMicros("read"));
       if (this.#disk.shouldFail("read")) throw errorOf("read", this.path);
     }
-    return this.#file.read(into, position);
+    return this.#readSectors(into, position);
+  }
+
+  #readSectors(into: Uint8Array, position: number): number {
+    const count = this.#file.read(into, position);
+    if (!this.#host.isAlive || !this.#hasBadSector(position, count)) return count;
+    into.fill(0, 0, count);
+    throw new DiskError("cannot read: EIO", { path: this.path, cause: { code: "EIO" } });
+  }
+
+  #hasBadSector(position: number, bytes: number): boolean {
+    const offset = this.#disk.badSectors.get(this.path) ?? -1;
+    return offset >= position && offset < position + bytes;
+  }
+
+  #hangMicros(operation: DiskOperation): number {
+    return this.#disk.hangMicros(operation, this.path);
   }
 
   readAsync(into: Uint8Array, position: number): Promise<number> {
     if (!this.#host.isAlive) return never();
     return new Promise((resolve, reject) => {
-      this.#host.after(this.#disk.readMicros(), "read", () => {
+      this.#host.after(this.#disk.readMicros() + this.#hangMicros("read"), "read", () => {
         if (this.#disk.shouldFail("read")) return reject(errorOf("read", this.path));
         try {
-          resolve(this.#file.read(into, position));
+          resolve(this.#readSectors(into, position));
         } catch (error) {
           reject(error as Error);
         }
@@ -281,7 +332,7 @@ class MountedFile implements File {
       this.#disk.crash(this.#host);
       return;
     }
-    this.#host.spend(CACHED_MICROS * this.#disk.slowness);
+    this.#host.spend(CACHED_MICROS * this.#disk.slowness + this.#hangMicros("write"));
     const growth = position + bytes.length - this.#file.size();
     const isFull = growth > 0 && growth > this.#disk.freeBytes;
     if (isFull || this.#disk.shouldFail("write")) {
@@ -292,6 +343,7 @@ class MountedFile implements File {
       throw errorOf("write", this.path);
     }
     this.#file.write(bytes, position);
+    if (this.#hasBadSector(position, bytes.length)) this.#disk.badSectors.delete(this.path);
   }
 
   /** Linux ends a write only between pages. This model ends it anywhere, unless it replaces a whole file of one sector. */
@@ -305,7 +357,7 @@ class MountedFile implements File {
 
   sync(): void {
     if (!this.#mayChange()) return;
-    this.#host.spend(this.#disk.syncMicros());
+    this.#host.spend(this.#disk.syncMicros() + this.#hangMicros("sync"));
     if (this.#disk.shouldFail("sync")) {
       this.#disk.failSync(this.#file.id, this.#cache.changeCount);
       throw errorOf("sync", this.path);
@@ -318,7 +370,7 @@ class MountedFile implements File {
     const { id } = this.#file;
     const before = this.#cache.changeCount;
     return new Promise((resolve, reject) => {
-      this.#host.after(this.#disk.syncMicros(), "synced", () => {
+      this.#host.after(this.#disk.syncMicros() + this.#hangMicros("sync"), "synced", () => {
         if (this.#disk.shouldFail("sync")) {
           this.#disk.failSync(id, before);
           return reject(errorOf("sync", this.path));
