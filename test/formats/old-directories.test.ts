@@ -11,6 +11,7 @@
  * format-7.tar.gz: made by commit f62962a2 in the same way, from format-7-commands.ts.
  * format-8.tar.gz: made by commit b6f9c8f5, and killed. The series s has RETENTION 100 and the samples 0 to 499, each with its time as
  * the value. Its rules write buckets of 1000 to the keys sum, var.p and twa.
+ * format-9.tar.gz: made by commit 02ca9b2c, and killed. It got TS.ADD s 1 nan, SETRANGE short 9999 a, SETRANGE long 99999 b, and an expiry for short.
  */
 
 import { afterEach, expect, test } from "bun:test";
@@ -305,6 +306,21 @@ test("the rules of a directory of format 8 continue, and it has format 9 only on
   ]);
   expect(formatOf(server)).toBe(8);
   await ask("TS.ADD s 1001 nan");
+  expect(formatOf(server)).toBe(9);
+  client.disconnect();
+  expect(await server.terminate()).toBe(0);
+  expect(await runDkv(["check", server.directory])).toMatchObject({ exitCode: 0 });
+}, 120_000);
+
+test("a directory of format 9 opens whole", async () => {
+  const server = await startOn("format-9.tar.gz");
+  const client = new Redis(server.port, { protocol: 2 });
+  expect(await client.call("TS.GET", "s")).toEqual([1, "NaN"]);
+  expect(await client.mget("short", "long")).toEqual([
+    "a".padStart(10_000, "\0"),
+    "b".padStart(100_000, "\0"),
+  ]);
+  expect(await client.pexpiretime("short")).toBe(4_102_444_800_000);
   expect(formatOf(server)).toBe(9);
   client.disconnect();
   expect(await server.terminate()).toBe(0);

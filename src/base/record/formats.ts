@@ -29,6 +29,7 @@ export const FORMATS: readonly FormatRow[] = [
   },
   { format: 8, since: "0.9.0", brings: "time series" },
   { format: 9, since: "0.10.0", brings: "NaN in time series" },
+  { format: 10, since: "0.11.0", brings: "patches of strings and expiries" },
 ];
 
 /** Libraries of functions are records of this format. */
