@@ -184,6 +184,10 @@ export class Lsm {
     return this.#tables.lostEdit;
   }
 
+  get diskCalls(): TableStore["diskCalls"] {
+    return this.#tables.diskCalls;
+  }
+
   /** Everything with a lower sequence is in tables. */
   get flushedSequence(): number {
     return this.#tables.state.flushedSequence;

@@ -61,6 +61,21 @@ export interface OpenedStore {
 const SPARE_SHARE = 0.5;
 
 export async function openStore(options: OpeningOptions): Promise<OpenedStore> {
+  const opened: Closable[] = [];
+  try {
+    return await openParts(options, opened);
+  } catch (error) {
+    // Only a node of a cluster continues in this process, and only its executor survives the close.
+    if (options.replication !== undefined) for (const part of opened.reverse()) await part.close();
+    throw error;
+  }
+}
+
+interface Closable {
+  close(): void | Promise<void>;
+}
+
+async function openParts(options: OpeningOptions, opened: Closable[]): Promise<OpenedStore> {
   const { fileSystem, directory, clock, slotHash = "crc32" } = options;
   const walDirectory = `${directory}/wal`;
   const seed = prepareDirectory(options, slotHash);
@@ -78,6 +93,7 @@ export async function openStore(options: OpeningOptions): Promise<OpenedStore> {
     },
     onFlushed: (hadRoom) => store?.onFlushed(hadRoom),
   });
+  opened.push(lsm, segments);
   const slotMoves = await slotMovesOf(lsm, seed);
   const data = { lsm, memtable, counts, seed, slotMoves, ...(await systemStateOf(lsm, seed)) };
   const replay = new Replay({
@@ -115,6 +131,7 @@ export async function openStore(options: OpeningOptions): Promise<OpenedStore> {
     segmentRecordsMax: segmentRecordsMax(segmentBytes),
     onFormat,
   });
+  opened.unshift(log);
   // A checkpoint of another node may have a later format than this directory had.
   onFormat(log.format);
   // Tables may be ahead of the last frame, and only the log's format keeps them from older nodes.
@@ -136,12 +153,7 @@ export async function openStore(options: OpeningOptions): Promise<OpenedStore> {
   replica?.bind(pipeline, options.replication!.retainBytesMax);
   const wideUnits = new WideUnits(log, segments, options);
   const own = { applyEntry, slotHash, replay, log, pipeline, segments, options, replica };
-  const parts = {
-    ...data,
-    ...own,
-    wideUnits,
-    derived: new DerivedMemory(options.account),
-  };
+  const parts = { ...data, ...own, wideUnits, derived: new DerivedMemory(options.account) };
   store = new Store(parts, options.openIndexes);
   return { store, parts, recovery: summaryOf(recovered, replay.records) };
 }

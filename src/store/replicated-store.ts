@@ -208,6 +208,7 @@ function borrowed(executor: StorageExecutor): StorageExecutor {
       return executor.mergesMax;
     },
     run: (job) => executor.run(job),
+    diskCalls: () => executor.diskCalls?.() ?? [],
     close: async () => {
       await executor.run({ kind: "forget", tableIds: "all" });
     },

@@ -137,6 +137,10 @@ export class SimDisk {
     return this.#cache.image();
   }
 
+  get openFiles(): number {
+    return this.#cache.openFiles;
+  }
+
   get freeBytes(): number {
     const { capacityBytes } = this.options;
     if (capacityBytes === Number.POSITIVE_INFINITY) return Number.MAX_SAFE_INTEGER;

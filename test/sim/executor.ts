@@ -17,6 +17,8 @@ export class SimExecutor implements StorageExecutor, DiskHost {
   readonly #stepMicros: number;
   #isStepping = false;
   #spent = 0;
+  /** The calls of the last step, as one, until their time has passed. */
+  #call: object | undefined = undefined;
 
   /** `stepMicros`: what a step of a job computes, on average. */
   constructor(life: Life, stepMicros: number) {
@@ -48,6 +50,10 @@ export class SimExecutor implements StorageExecutor, DiskHost {
     return result;
   }
 
+  diskCalls(): unknown[] {
+    return [this.#call];
+  }
+
   close(): Promise<void> {
     return this.#inner.close();
   }
@@ -56,9 +62,11 @@ export class SimExecutor implements StorageExecutor, DiskHost {
     if (this.#isStepping) return;
     this.#isStepping = true;
     const delay = this.#spent + this.#life.random.exponential(this.#stepMicros);
+    if (this.#spent > 0) this.#call = {};
     this.#spent = 0;
     this.#life.after(delay, "storage step", () => {
       this.#isStepping = false;
+      this.#call = undefined;
       if (this.#inner.step()) this.#plan();
     });
   }

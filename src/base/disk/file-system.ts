@@ -8,6 +8,7 @@
  * The last close of a removed file frees its blocks, which takes 5 to 25 ms for 64 MiB. DiskFileSystem does that on
  * another thread, one file at a time, so that other threads stay free for syncs.
  */
+
 import * as fs from "node:fs";
 import { promisify } from "node:util";
 import type { Clock } from "../clock.ts";
@@ -21,6 +22,7 @@ import {
 import { showProgress } from "../progress.ts";
 import { DirectReads } from "./direct-reads.ts";
 import { type Cached, dropCached, PageResidence, readCached } from "./page-cache.ts";
+import { beginBlockingCall, endBlockingCall } from "./running-calls.ts";
 import { readUncached } from "./uncached-reads.ts";
 
 export type OpenMode = "read" | "create" | "read-write";
@@ -74,10 +76,13 @@ export interface FileSystem {
 }
 
 function attempt<T>(what: string, path: string, action: () => T): T {
+  beginBlockingCall();
   try {
     return action();
   } catch (cause) {
     throw new DiskError(`cannot ${what}: ${(cause as Error).message}`, { path, cause });
+  } finally {
+    endBlockingCall();
   }
 }
 
@@ -85,10 +90,13 @@ const FULL = new Set(["ENOSPC", "EDQUOT"]);
 
 /** As attempt(), for operations that need room on the disk. */
 function attemptToGrow<T>(what: string, path: string, action: () => T): T {
+  beginBlockingCall();
   try {
     return action();
   } catch (cause) {
     throw growthError(what, path, cause);
+  } finally {
+    endBlockingCall();
   }
 }
 
@@ -142,7 +150,7 @@ class DiskFile implements File {
   }
 
   readUncached(into: Uint8Array, position: number): number {
-    const outcome = readUncached(this.path, into, position);
+    const outcome = attempt("read", this.path, () => readUncached(this.path, into, position));
     if (outcome === "read") return into.length;
     // Some file systems fail only direct reads, so an ordinary one decides.
     if (outcome === "bad sector") this.dropCached();
@@ -170,10 +178,13 @@ class DiskFile implements File {
       while (done < bytes.length) {
         const length = Math.min(WRITTEN_BYTES_MAX, bytes.length - done);
         if (length < bytes.length) showProgress();
+        beginBlockingCall();
         done += fs.writeSync(this.#descriptor, bytes, done, length, position + done);
       }
     } catch (cause) {
       throw growthError("write", this.path, cause);
+    } finally {
+      endBlockingCall();
     }
   }
 

@@ -263,7 +263,8 @@ export class StoreLog implements ReplicatedLog {
     bytesMax: number,
   ): WholeFrames | undefined | Promise<WholeFrames | undefined> {
     if (this.#isRenewing) return undefined;
-    return this.#replicated.log.readFrames(first, last, bytesMax);
+    const frames = this.#replicated.log.readFrames(first, last, bytesMax);
+    return frames instanceof Promise ? this.store.housekeeping.health.watch(frames) : frames;
   }
 
   retain(first: number): void {

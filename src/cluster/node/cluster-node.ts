@@ -16,6 +16,7 @@ import type { Clock } from "../../base/clock.ts";
 import type { FileSystem } from "../../base/disk/file-system.ts";
 import type { Logger } from "../../base/logger.ts";
 import type { NodePlace } from "../../base/slots/failure-domains.ts";
+import { SetAside } from "../../store/directory/set-aside.ts";
 import type { Store } from "../../store/store.ts";
 import { type BulkPort, type CheckpointPace, Checkpoints } from "../checkpoints/checkpoints.ts";
 import { mayDropOldCopy } from "../checkpoints/old-copy.ts";
@@ -55,6 +56,7 @@ import { type MoveLinks, type MovePace, SlotMover } from "../resharding/slot-mov
 import { Topology } from "../topology.ts";
 import type { PeerEndpoint } from "../transport/transport.ts";
 import { Candidacy, type WriterPreference } from "./candidacy.ts";
+import { openOrSetAside } from "./damaged-start.ts";
 import { DatabaseCount, type DatabaseSetting } from "./database-count.ts";
 import { type JoinedCluster, joinCluster, markAsCopy } from "./join-cluster.ts";
 import { leaveSet } from "./leave-set.ts";
@@ -151,6 +153,7 @@ export class ClusterNode {
   /** Reports and fences for a recovery. Its coordinator is the one for everything that belongs to this node. */
   readonly orphan: Orphan;
   readonly candidacy: Candidacy;
+  readonly aside: SetAside;
   readonly #log: StoreLog;
   readonly #peers: PeerPort;
   readonly readIndex: ReadIndexPort;
@@ -195,6 +198,7 @@ export class ClusterNode {
     this.#options = { ...options, coordinator };
     this.#joined = joined;
     this.#log = log;
+    this.aside = new SetAside(options.fileSystem, options.directory);
     this.topology.setMode(joined.mode);
     this.#peers = options.openPeerPort(this.identity);
     this.readIndex = new ReadIndexPort({
@@ -259,7 +263,11 @@ export class ClusterNode {
   }
 
   /** Throws StartupError if the directory must not take part in the cluster. */
-  static async start(options: ClusterNodeOptions): Promise<ClusterNode> {
+  static start(options: ClusterNodeOptions): Promise<ClusterNode> {
+    return openOrSetAside(options, () => ClusterNode.#open(options));
+  }
+
+  static async #open(options: ClusterNodeOptions): Promise<ClusterNode> {
     const { coordinator, fileSystem, directory, clock, bootId, random } = options;
     const isExposed = options.store.syncPolicy !== "always";
     const joined = await joinCluster({
@@ -502,13 +510,14 @@ export class ClusterNode {
       pace: options.checkpoints,
       spareDiskBytes: () => options.store.minFreeDiskBytes(),
       onOffer: () => options.archive?.hurry(),
-      mayDropData: (epoch) => this.#mayDropData(epoch),
+      mayDropData: (epoch) => this.mayDropData(epoch),
       random: (bytes) => options.random(bytes),
       onFatal: (error) => options.events.onFatal(error),
     });
   }
 
-  #mayDropData(epoch: number): boolean {
+  /** Returns true if the set is seen to work without this node, under the writer of `epoch` (old-copy.ts). */
+  mayDropData(epoch: number): boolean {
     const { document, member, topology } = this;
     if (document === undefined || member === undefined) return false;
     const { nodeId } = this.identity;

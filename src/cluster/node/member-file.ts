@@ -123,6 +123,12 @@ export class MemberFile {
     return isNew;
   }
 
+  /** Takes the next incarnation, since the log is about to be given up. */
+  reincarnate(): Promise<void> {
+    const incarnation = this.#state.incarnation + 1;
+    return this.#replace({ ...this.#state, incarnation, marksFrom: null });
+  }
+
   /** Stores a promise. Resolves when it is durable; calls take effect in order. */
   persist(promise: PersistedPromise): Promise<void> {
     assert(promise.epoch >= this.#state.promise.epoch, "a promise that shrinks");

@@ -51,7 +51,7 @@ const RETRY_MS = 500;
 /** The number of no session. */
 const ENDED = -1;
 /** A presence may be a leftover for this many timeouts: an ensemble ends a session up to half a timeout late. */
-const LEFTOVER_TIMEOUTS = 2;
+export const LEFTOVER_TIMEOUTS = 2;
 /** The timeout of a session whose node does not announce it: the longest that an ensemble grants by default. */
 const UNTOLD_TIMEOUT_MS = 40_000;
 const ELSEWHERE =

@@ -69,7 +69,7 @@ async function tryToTakeOver(options: TakeOverOptions): Promise<string | undefin
 }
 
 /** Returns the members that are present, with their current incarnations; undefined if a document cannot be read now. */
-async function readPresent(
+export async function readPresent(
   coordinator: Coordinator,
   members: readonly NodeLife[],
 ): Promise<NodeLife[] | undefined> {

@@ -71,14 +71,14 @@ export interface KeptDocumentsOptions extends KeptPlace {
 }
 
 /** Returns undefined if the directory has no valid file of this cluster. */
-export function readKept(place: KeptPlace, clusterId: string): KeptContent | undefined {
+export function readKept(place: KeptPlace, clusterId?: string): KeptContent | undefined {
   const path = `${place.directory}/${DOCUMENTS_FILE}`;
   if (!place.fileSystem.exists(path)) return undefined;
   try {
     const { format, content, checksum } = JSON.parse(`${readSmallFile(place.fileSystem, path)}`);
     if (format !== FORMAT) throw new Error(`format ${format}`);
     if (checksum !== checksumOf(JSON.stringify(content))) throw new Error("wrong checksum");
-    return content.cluster.id === clusterId ? content : undefined;
+    return clusterId === undefined || content.cluster.id === clusterId ? content : undefined;
   } catch (error) {
     place.logger.warn({ path, error }, UNREADABLE);
     return undefined;

@@ -159,6 +159,7 @@ export const DKV_GAUGES: readonly FieldMetric[] = table(`
   disk_free_bytes                  dkv_disk_free_bytes
   disk_free_min_bytes              dkv_disk_free_min_bytes
   disk_sync_wait_ms                dkv_disk_sync_wait_seconds   1e-3
+  disk_wait_ms                     dkv_disk_wait_seconds        1e-3
   disk_corrupt_tables              dkv_disk_corrupt_tables
   disk_has_lost_keys               dkv_disk_has_lost_keys
   scrub_percent                    dkv_scrub_progress_ratio     1e-2

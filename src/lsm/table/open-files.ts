@@ -2,13 +2,16 @@
  * Files of tables, open only as long as there are not too many: a file is opened when it is read, and one that has not been
  * read for a while is closed. There is a limit for the process, and a store of terabytes has more tables than that.
  */
+
 import type { File, FileSystem } from "../../base/disk/file-system.ts";
 import { Cached } from "../../base/disk/page-cache.ts";
+import { RunningCalls } from "../../base/disk/running-calls.ts";
 import { CorruptionError, isBadSector } from "../../base/errors.ts";
 
 export class OpenFiles {
   readonly #fileSystem: FileSystem;
   filesMax: number;
+  readonly reads = new RunningCalls();
   /** In the order in which they are looked at when one must be closed. */
   readonly #open = new Set<TableFile>();
   readonly #waiters: (() => void)[] = [];
@@ -120,7 +123,7 @@ export class TableFile {
     this.#readers++;
     try {
       // An open that fails has to wake the next waiter, too.
-      return await this.#opened().readAsync(into, position);
+      return await this.#files.reads.watch(this.#opened().readAsync(into, position));
     } catch (error) {
       throw this.#errorOf(error, position);
     } finally {

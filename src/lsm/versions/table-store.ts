@@ -7,6 +7,7 @@
 
 import { assert } from "../../base/assert.ts";
 import type { FileSystem } from "../../base/disk/file-system.ts";
+import { RunningCalls } from "../../base/disk/running-calls.ts";
 import { CorruptionError, DiskFullError } from "../../base/errors.ts";
 import {
   isManifestFile,
@@ -55,6 +56,8 @@ export class TableStore {
   readonly cache: BlockCache;
   readonly pace: ReadPace;
   readonly memory: TableMemory;
+  /** Asynchronous reads of tables, and calls of the disk for which no command waits. */
+  readonly diskCalls: Readonly<Record<"reads" | "background", RunningCalls>>;
   /** Ids of tables in which a reader has met damage, until corruption.ts reads them again. */
   readonly suspects = new Set<number>();
   readonly #options: TableStoreOptions;
@@ -84,6 +87,7 @@ export class TableStore {
     this.#options = options;
     const { fileSystem, directory, tuning } = options;
     this.#files = new OpenFiles(fileSystem, tuning.openTablesMax);
+    this.diskCalls = { reads: this.#files.reads, background: new RunningCalls() };
     this.cache = new BlockCache(tuning.cacheBytes);
     this.memory = new TableMemory(tuning.tableMemoryBytes);
     this.pace = new ReadPace({
@@ -99,7 +103,12 @@ export class TableStore {
     const isGone = ({ id }: TableMeta) => !fileSystem.exists(tablePath(directory, id));
     if (this.lostEdit !== undefined && state.levels.flat().some(isGone)) throw this.lostEdit;
     const handles = this.#handles;
-    for (const table of state.levels.flat()) handles.set(table.id, this.#open(table));
+    try {
+      for (const table of state.levels.flat()) handles.set(table.id, this.#open(table));
+    } catch (error) {
+      for (const { reader } of handles.values()) reader.close();
+      throw error;
+    }
     this.#version = new Version(state, handles);
     this.pace.tableBytes = this.#version.bytes;
     this.#nextTableId = state.nextTableId;
@@ -211,7 +220,7 @@ export class TableStore {
       added.set(table.id, handle);
     }
     assert(this.#manifest !== undefined, "an edit before begin()");
-    await this.#manifest.append(edit, state);
+    await this.diskCalls.background.watch(this.#manifest.append(edit, state));
     const handles = this.#handles;
     const unused = edit.removed.filter((id) => !added.has(id)).map((id) => handles.get(id)!);
     for (const id of edit.removed) handles.delete(id);

@@ -20,6 +20,7 @@ export class ExecutorPool implements StorageExecutor {
   mergesMax: number;
   readonly #options: ExecutorPoolOptions;
   readonly #idle: StorageExecutor[] = [];
+  readonly #busy = new Set<StorageExecutor>();
   /** Merges on other executors than the first. */
   readonly #merges = new Set<Promise<unknown>>();
   #retired: Promise<unknown> = Promise.resolve();
@@ -50,6 +51,10 @@ export class ExecutorPool implements StorageExecutor {
     return merge;
   }
 
+  diskCalls(): unknown[] {
+    return [this.#options.first, ...this.#busy].flatMap((each) => each.diskCalls?.() ?? []);
+  }
+
   touch(bytes: Uint8Array): void {
     this.#options.first.touch?.(bytes);
   }
@@ -72,9 +77,11 @@ export class ExecutorPool implements StorageExecutor {
     const executor = this.#idle.pop() ?? (await this.#start());
     if (executor === undefined) return await this.#options.first.run(job);
     executor.limitMemory?.(this.#memoryBytes);
+    this.#busy.add(executor);
     try {
       return await executor.run(job);
     } finally {
+      this.#busy.delete(executor);
       this.#idle.push(executor);
     }
   }

@@ -3,8 +3,10 @@
  * same JobRunner: one long job (a merge or a sweep) advances in small steps, and any other job that arrives
  * goes first.
  */
+
 import { assert } from "../../base/assert.ts";
 import type { FileSystem } from "../../base/disk/file-system.ts";
+import { BlockingCalls } from "../../base/disk/running-calls.ts";
 import { pagesOf } from "../../base/memory/memory-pages.ts";
 import { workerAddress } from "../../base/process/own-program.ts";
 import { JobRunner } from "./job-runner.ts";
@@ -16,6 +18,8 @@ export interface StorageExecutor {
   readonly mergesMax?: number | undefined;
   /** Rejects with DiskError, CorruptionError or AssertionError; the job's files are removed then. */
   run(job: StorageJob): Promise<StorageResult>;
+  /** Returns the call of the disk that each thread waits for, or undefined in its place (running-calls.ts). */
+  diskCalls?(): unknown[];
   /** Takes the page faults of `bytes`, which will be written soon. Absent without a thread of its own. */
   touch?(bytes: Uint8Array): void;
   /** Waits for the jobs in progress. */
@@ -68,6 +72,7 @@ export class WorkerExecutor implements StorageExecutor {
   readonly #ready = Promise.withResolvers<void>();
   readonly #closed = Promise.withResolvers<void>();
   #nextId = 1;
+  #calls: BlockingCalls | undefined = undefined;
   readonly #openTablesMax: number;
   #failure: Error | undefined = undefined;
 
@@ -104,6 +109,10 @@ export class WorkerExecutor implements StorageExecutor {
     return promise;
   }
 
+  diskCalls(): unknown[] {
+    return [this.#calls?.look()];
+  }
+
   touch(bytes: Uint8Array): void {
     if (this.#failure === undefined) this.#send({ kind: "touch", pages: pagesOf(bytes) });
   }
@@ -121,6 +130,7 @@ export class WorkerExecutor implements StorageExecutor {
 
   #receive(response: WorkerResponse): void {
     if (response.kind === "ready") {
+      this.#calls = new BlockingCalls(response.blockingCall);
       this.#ready.resolve();
       return;
     }

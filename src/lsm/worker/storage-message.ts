@@ -15,7 +15,7 @@ export type WorkerRequest =
   | { readonly kind: "close" };
 
 export type WorkerResponse =
-  | { readonly kind: "ready" }
+  | { readonly kind: "ready"; readonly blockingCall: Int32Array }
   | { readonly kind: "done"; readonly id: number; readonly result: StorageResult }
   | { readonly kind: "failed"; readonly id: number; readonly error: PlainError }
   | { readonly kind: "closed" };

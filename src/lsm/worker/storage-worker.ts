@@ -2,8 +2,10 @@
  * A storage thread: a Worker that runs storage jobs against the real disk. Says "ready" once, then answers
  * jobs; between two steps of a long job it looks at its messages, so a flush never waits for a merge.
  */
+
 import { SystemClock, type Timer } from "../../base/clock.ts";
 import { DiskFileSystem } from "../../base/disk/file-system.ts";
+import { BLOCKING_CALL } from "../../base/disk/running-calls.ts";
 import { RUNTIME_BYTES } from "../../base/memory/memory-account.ts";
 import { MemoryGuard } from "../../base/memory/memory-guard.ts";
 import { touchPages } from "../../base/memory/memory-pages.ts";
@@ -104,4 +106,4 @@ self.onmessage = (event: MessageEvent<WorkerRequest>) => {
   wake();
 };
 
-send({ kind: "ready" });
+send({ kind: "ready", blockingCall: BLOCKING_CALL });

@@ -31,6 +31,7 @@ import {
   RESTORED_SET_FILE,
   refuseUnfinishedRestore,
 } from "../directory/restore-marker.ts";
+import { SET_ASIDE } from "../directory/set-aside.ts";
 import { SNAPSHOT_DIRECTORY } from "../directory/snapshot.ts";
 import { readUsersFile, UNUSED_USERS_FILE, USERS_FILE } from "../directory/users-file.ts";
 import { SPOOL_DIRECTORY } from "../log/feed-sources.ts";
@@ -112,6 +113,7 @@ const ROOT_FILES = new Set([
   USERS_FILE,
   UNUSED_USERS_FILE,
   STAGING,
+  SET_ASIDE,
   SPOOL_DIRECTORY,
   BACKUP_DIRECTORY,
 ]);

@@ -152,7 +152,8 @@ export async function captureCheckpoint(
     read: async (file, offset, into) => {
       const content = contents[file];
       if (content === undefined) {
-        await readTable(fileSystem, `${directory}/tables/${files[file]!.name}`, offset, into);
+        const path = `${directory}/tables/${files[file]!.name}`;
+        await lsm.diskCalls.background.watch(readTable(fileSystem, path, offset, into));
         return;
       }
       assert(offset + into.length <= content.length, "a read behind the end");

@@ -18,7 +18,7 @@
  * if there are tables and no file at all, files are lost: CorruptionError.
  */
 
-import type { FileSystem } from "../../base/disk/file-system.ts";
+import type { File, FileSystem } from "../../base/disk/file-system.ts";
 import { measureFile } from "../../base/disk/whole-files.ts";
 import { CorruptionError } from "../../base/errors.ts";
 import type { HashSeed } from "../../base/record/order-hash.ts";
@@ -114,7 +114,12 @@ function logFiles(fileSystem: FileSystem, directory: string): string[] {
 
 export async function recover(effects: RecoveryEffects): Promise<Recovered> {
   const recovery = new Recovery(effects);
-  return await recovery.run();
+  try {
+    return await recovery.run();
+  } catch (error) {
+    recovery.closeFiles();
+    throw error;
+  }
 }
 
 class Recovery {
@@ -126,9 +131,14 @@ class Recovery {
   #replayedBytes = 0;
   #cutBytes = 0;
   #firstSendable = 0;
+  readonly #openFiles = new Set<File>();
 
   constructor(effects: RecoveryEffects) {
     this.#effects = effects;
+  }
+
+  closeFiles(): void {
+    for (const file of this.#openFiles) file.close();
   }
 
   async run(): Promise<Recovered> {
@@ -215,6 +225,7 @@ class Recovery {
     const path = `${directory}/${name}`;
     const arena = await this.#effects.takeArena(this.#sizeOf(name));
     const file = fileSystem.open(path, "read-write");
+    this.#openFiles.add(file);
     const size = file.read(arena.bytes.subarray(0, Math.min(file.size(), arena.bytes.length)), 0);
     const header = readSegmentHeader(arena, size);
     const number = segmentNumberOf(name)!;
@@ -416,6 +427,7 @@ class Recovery {
     } else {
       this.#effects.fileSystem.remove(file.path);
     }
+    this.#openFiles.delete(file);
     file.close();
     this.#effects.giveArena(arena);
   }

@@ -147,9 +147,14 @@ export class Housekeeping {
     raiseTableFormat(this.#parts);
     this.#store.indexes.maintain();
     for (const chunks of this.#parts.replay.orphans.take()) void this.#values.hideStaged(chunks);
-    if (pipeline.isTimeStill && this.#haveSomeTime(log.clockMs)) {
-      if (log.hasRoomForFrame || segments.roll()) pipeline.tellTime();
-    }
+    if (pipeline.isTimeStill && this.#haveSomeTime(log.clockMs)) this.tellTime();
+  }
+
+  /** Writes a frame without records, if that is possible now. */
+  tellTime(): void {
+    const { log, pipeline, segments } = this.#parts;
+    if (!this.mayWrite || pipeline.hold.isTaken || log.hasOpenRecords) return;
+    if (log.hasRoomForFrame || segments.roll()) pipeline.tellTime();
   }
 
   /** Whether there are records that expire after `clockMs`. */

@@ -1,9 +1,11 @@
 /** A replica set with disks that hang or return wrong bits, in simulated time. */
+
 import { describe, expect, spyOn, test } from "bun:test";
 import { CheckpointSender } from "../../../src/cluster/checkpoints/checkpoint-sender.ts";
 import { ArenaPool } from "../../../src/wal/segment.ts";
 import { look } from "../../sim/cluster/store-contents.ts";
 import type { Machine } from "../../sim/scale/large-cluster.ts";
+import { execute } from "../../sim/string-commands.ts";
 import { useUpInodes } from "../../support/disk-damage.ts";
 import { partsOf } from "../../support/store-parts.ts";
 import { healthOf, SickSet } from "./sick-set.ts";
@@ -75,6 +77,72 @@ describe("a writer whose sync hangs", () => {
     busy.process.resume();
     set.runFor(200);
     expect(healthOf(busy).syncWaitMs).toBeWithin(1, 600);
+  });
+});
+
+/** Makes the calls of that kind hang for files whose paths match. */
+function hang({ process }: Machine, kind: RegExp, ms: number): void {
+  process.disk.hangMicros = (operation, path) =>
+    kind.test(`${operation} ${path}`) ? 1000 * ms : 0;
+}
+
+function beginRead({ node }: Machine, key: string): void {
+  void look(node!.store, 0, (store) => execute(store, Buffer.from(key), { kind: "get" }));
+}
+
+describe("a writer whose other calls hang", () => {
+  const COLD = { tuning: { cacheBytes: 0, forceAsync: true } };
+
+  test("hands over within 5 s of a read, and counts as stalled", () => {
+    const set = new SickSet(COLD);
+    const sick = set.writer;
+    hang(sick, /^read/, 21_000);
+    beginRead(sick, "1");
+    set.runUntil("a handover", () => (set.writer ?? sick) !== sick, 5000);
+    hang(sick, /^read/, 0);
+    set.write(3);
+    set.runUntil("a stall", () => healthOf(sick).state === "stalled", 17_000);
+    set.expectWhole();
+  });
+
+  test.each([/^write.*table/, /^sync.*MANIFEST/, /^write.*log/])(
+    "is replaced within 5 s of %p",
+    (kind) => {
+      const set = new SickSet();
+      const sick = set.writer;
+      const { store } = sick.node!;
+      hang(sick, kind, 60_000);
+      const call = { kind: "set", value: "v".repeat(6000) } as const;
+      const timer = sick.process.life!.clock.every(5, () => {
+        if (healthOf(sick).isFlushAwaited) return timer.cancel();
+        void look(store, 0, () => execute(store, Buffer.from("key"), call));
+      });
+      set.runUntil("a successor", () => set.writers.some((each) => each !== sick), 5000);
+    },
+  );
+
+  test("keeps its role until it is stalled if no client waits", () => {
+    const set = new SickSet();
+    const sick = set.writer;
+    void healthOf(sick).watch(new Promise(() => undefined));
+    expect(set.runUntil("a handover", () => (set.writer ?? sick) !== sick)).toBeWithin(
+      24_000,
+      25_000,
+    );
+  });
+
+  test.each(["all disks hang", "its disk has been slow before"])("keeps its role if %s", (why) => {
+    const set = new SickSet(COLD);
+    const { writer } = set;
+    if (why === "all disks hang") for (const each of set.replicas) hang(each, /^sync/, 9000);
+    else delaySync(writer, 1500);
+    if (why !== "all disks hang") set.write(1);
+    set.runFor(1600);
+    hang(writer, /^read/, 7000);
+    beginRead(writer, "1");
+    set.runFor(6000);
+    expect(healthOf(writer).waitMs).toBeGreaterThan(5000);
+    expect(writer.node!.member!.admission).toBe("accept");
   });
 });
 

@@ -19,6 +19,7 @@ import {
   setPath,
   USERS_PATH,
 } from "../../../src/cluster/coordination/paths.ts";
+import { CANNOT_OPEN } from "../../../src/cluster/node/damaged-start.ts";
 import type { NodeLife } from "../../../src/cluster/replication/quorum.ts";
 import { isDiskFault } from "../disk.ts";
 import type { Life, SimProcess } from "../process.ts";
@@ -185,6 +186,8 @@ export class ClusterNodes {
         this.copies.add(name);
       }
       if (line.startsWith("dropped its outdated data")) this.#checkDrop(name);
+      // The copy would hide a bug that has damaged the directory.
+      if (line.startsWith(CANNOT_OPEN)) onFailure(new Error(`${name}: ${line}`));
       if (line.startsWith("a copy starts again")) this.restartedCopies++;
       if (line.startsWith("slots have moved")) this.movedSlots++;
       scheduler.trace.add(scheduler.nowMicros, name, line);

@@ -103,11 +103,11 @@ groups:
           summary: "A sync takes {{ $value | humanizeDuration }} on {{ $labels.instance }}."
           description: Every write waits for a sync. Look at the disk.
       - alert: DkvDiskStalled
-        expr: dkv_disk_sync_wait_seconds{job="dkv"} > 20
+        expr: dkv_disk_wait_seconds{job="dkv"} > 20 or dkv_disk_sync_wait_seconds{job="dkv"} > 20
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "A sync does not return on {{ $labels.instance }}."
+          summary: "A read, write or sync does not return on {{ $labels.instance }}."
           description: Look at its disk or volume, or replace the node.
       - alert: DkvDiskCorrupt
         expr: dkv_disk_corrupt_tables{job="dkv"} + dkv_disk_has_lost_keys{job="dkv"} > 0

@@ -9,6 +9,7 @@ export function diskUseFields({ store, config, cluster, spill }: ServerContext):
   return [
     ["disk_health", health.state],
     ["disk_sync_wait_ms", Math.floor(health.syncWaitMs)],
+    ["disk_wait_ms", Math.floor(health.waitMs)],
     ["disk_corrupt_tables", health.corruptTableCount],
     ["disk_has_lost_keys", health.hasLostKeys ? 1 : 0],
     ["scrub_percent", Math.floor(100 * scrub.progress)],

@@ -214,7 +214,7 @@ const FIGURE_RULES: readonly Rule<NodeFigures>[] = [
   {
     tone: "bad",
     says: ["has a stalled disk", "have stalled disks"],
-    advice: "A sync does not return. Look at the disk or volume.",
+    advice: "A read, write or sync does not return. Look at the disk or volume.",
     finds: (it) => it.diskHealth === "stalled",
   },
   {

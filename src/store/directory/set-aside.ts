@@ -1,0 +1,88 @@
+/**
+ * Keeps a store that cannot be opened in `<dir>/set-aside`, with the layout of a data directory. The directory is then an empty one.
+ *
+ *     set-aside/MOVING   the files are on their way; a start continues that
+ *     set-aside/KEPT     they are all there
+ *
+ * Both marks are empty files. Files move one by one, since `wal` and `tables` may be links.
+ */
+import type { FileSystem } from "../../base/disk/file-system.ts";
+import { discardStaged, INSTALLATION } from "./checkpoint-staging.ts";
+
+export const SET_ASIDE = "set-aside";
+const FOLDERS = ["wal", "tables"];
+const MOVING = "MOVING";
+const KEPT = "KEPT";
+
+export class SetAside {
+  readonly #fileSystem: FileSystem;
+  readonly #directory: string;
+  readonly path: string;
+  /** The paths that remove() has yet to remove, from the last to the first. */
+  #doomed: string[] = [];
+  isKept: boolean;
+
+  constructor(fileSystem: FileSystem, directory: string) {
+    this.#fileSystem = fileSystem;
+    this.#directory = directory;
+    this.path = `${directory}/${SET_ASIDE}`;
+    this.isKept = fileSystem.exists(`${this.path}/${KEPT}`);
+  }
+
+  get isMoving(): boolean {
+    return this.#fileSystem.exists(`${this.path}/${MOVING}`);
+  }
+
+  /** Decides durably that the store moves. It replaces one that was set aside before. */
+  begin(): void {
+    const fileSystem = this.#fileSystem;
+    if (this.isKept) this.remove(Number.POSITIVE_INFINITY);
+    for (const folder of FOLDERS) fileSystem.makeDirectory(`${this.path}/${folder}`);
+    fileSystem.syncDirectory(this.#directory);
+    fileSystem.open(`${this.path}/${MOVING}`, "create").close();
+    fileSystem.syncDirectory(this.path);
+  }
+
+  /** Moves the store, and then the files `others` in their order. REQUIRES: isMoving; nothing uses the directory. */
+  move(others: readonly string[]): void {
+    const fileSystem = this.#fileSystem;
+    for (const folder of FOLDERS)
+      this.#moveFiles(`/${folder}`, this.#filesIn(`${this.#directory}/${folder}`));
+    for (const name of [INSTALLATION, "IDENTITY", ...others])
+      if (fileSystem.exists(`${this.#directory}/${name}`)) this.#moveFiles("", [name]);
+    discardStaged(fileSystem, this.#directory);
+    fileSystem.rename(`${this.path}/${MOVING}`, `${this.path}/${KEPT}`);
+    fileSystem.syncDirectory(this.path);
+    this.isKept = true;
+  }
+
+  /** Removes some of the kept files, and the mark last. An operator may have removed any of them. */
+  remove(filesMax: number): void {
+    const fileSystem = this.#fileSystem;
+    if (this.#doomed.length === 0) {
+      const folders = [this.path, ...FOLDERS.map((folder) => `${this.path}/${folder}`)];
+      const paths = folders
+        .filter((folder) => fileSystem.exists(folder))
+        .flatMap((folder) => fileSystem.list(folder).map((name) => `${folder}/${name}`));
+      this.#doomed = [...new Set([`${this.path}/${KEPT}`, ...paths])];
+    }
+    for (const path of this.#doomed.splice(-filesMax).reverse())
+      if (fileSystem.exists(path) && !fileSystem.status(path).isDirectory) fileSystem.remove(path);
+    this.isKept = this.#doomed.length > 0;
+  }
+
+  #filesIn(folder: string): string[] {
+    const fileSystem = this.#fileSystem;
+    fileSystem.makeDirectory(folder);
+    return fileSystem
+      .list(folder)
+      .filter((name) => !fileSystem.status(`${folder}/${name}`).isDirectory);
+  }
+
+  #moveFiles(folder: string, names: readonly string[]): void {
+    const [from, to] = [`${this.#directory}${folder}`, `${this.path}${folder}`];
+    for (const name of names) this.#fileSystem.rename(`${from}/${name}`, `${to}/${name}`);
+    this.#fileSystem.syncDirectory(to);
+    this.#fileSystem.syncDirectory(from);
+  }
+}
