@@ -71,3 +71,15 @@ export class StoreFault extends Error {
     return error instanceof StoreFault ? error : new StoreFault(error);
   }
 }
+
+/** Returns false if the disk had no room for `action`. */
+export function fitsDisk(action: () => void): boolean {
+  try {
+    action();
+    return true;
+  } catch (error) {
+    if (error instanceof DiskFullError) return false;
+    throw error;
+  }
+}
+

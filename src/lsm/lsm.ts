@@ -107,6 +107,7 @@ export class Lsm {
   #baseCounts: Float64Array;
   /** Range deletions that the next edit makes durable, ascending by sequence. */
   #committing: RangeDeletion[] = [];
+  #deletionsLackRoom = false;
   #flushing = false;
   #flushCount = 0;
   #flushBytesWritten = 0;
@@ -405,11 +406,21 @@ export class Lsm {
     if (committed.length === 0) return;
     const isAsked = this.#committing.length > 0;
     this.#committing = uncovered([...this.#committing, ...committed]);
-    if (isAsked) return;
+    if (!isAsked) this.#storeDeletions();
+  }
+
+  /** Without room for the edit, the log keeps the deletions until a later try or a flush. */
+  #storeDeletions(): void {
+    this.#deletionsLackRoom = false;
     const applied = this.#tables.apply((state) => {
-      const change = deletionEdit(state.rangeDeletions, this.#committing.splice(0));
+      const due = this.#committing.splice(0).filter(({ sequence }) => sequence >= state.flushedSequence);
+      const change = deletionEdit(state.rangeDeletions, due);
       if (change.rangeDeletions.length === 0) return undefined;
-      return { added: [], removed: coveredTables(state, change.rangeDeletions), ...change };
+      const edit = { added: [], removed: coveredTables(state, change.rangeDeletions), ...change };
+      if (this.#tables.hasRoomFor(edit)) return edit;
+      this.#committing = due;
+      this.#deletionsLackRoom = true;
+      return undefined;
     });
     // The failure has been reported by the table store.
     applied.catch(() => undefined);
@@ -516,6 +527,7 @@ export class Lsm {
   maintain(space: Space = "busy", roomBytes = 0): void {
     this.#burst.look(space === "busy" ? roomBytes : 0, this.#tables.state.levels);
     this.#isResting = space === "resting";
+    if (this.#deletionsLackRoom && !this.#closing) this.#storeDeletions();
     this.#compactor.maintain(space);
     this.corruption.maintain();
     if (!this.#flushing) this.recount.maintain(this.#tuning.targetTableBytes);

@@ -117,16 +117,15 @@ async function openParts(options: OpeningOptions, opened: Closable[]): Promise<O
     ...recoveryTarget({ segments, lsm, replay }, replica, options),
     onProgress: (done, total) => options.onRecovering(done, total),
   });
+  if (recovered.cutBytes > 0) options.onLogCut?.(recovered.cutBytes, recovered.position.nextIndex);
   const onFormat = (format: number) => {
     raiseFormat(fileSystem, directory, format);
     lsm.layout.follow(format);
   };
   log = new Log(fileSystem, walDirectory, {
     seed,
-    position: recovered.position,
-    segments: recovered.segments,
-    epochs: recovered.epochs,
-    firstSendable: recovered.firstSendable,
+    ...recovered,
+    reserveBytes: options.logReserveBytes,
     onDamage: options.onDamage,
     segmentRecordsMax: segmentRecordsMax(segmentBytes),
     onFormat,
@@ -330,17 +329,8 @@ async function goOn(
     log.resume(last);
     return;
   }
-  const arena = await takeArena(segments, lsm, undefined);
-  const active = segments.residents.find(({ phase }) => phase === "active")?.segment;
-  // A full segment is enough for reads.
-  const canStay = active !== undefined && active === last && !active.arena.isWide;
-  const next = canStay ? log.tryRoll(arena) : log.roll(arena);
-  if (next !== undefined) {
-    segments.adopt(next, log.nextSequence);
-    return;
-  }
-  segments.arenas.give(arena);
-  log.resume(active!);
+  const next = segments.rollAtStart(log, await takeArena(segments, lsm, undefined));
+  if (next !== undefined) segments.adopt(next, log.nextSequence);
 }
 
 async function takeArena(

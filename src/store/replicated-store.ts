@@ -15,6 +15,7 @@ import { sleep } from "../base/clock.ts";
 import type { StorageExecutor } from "../lsm/worker/storage-executor.ts";
 import type { EpochRun } from "../wal/epoch-runs.ts";
 import type { Log } from "../wal/log.ts";
+import { markSynced } from "../wal/log-marks.ts";
 import { advanceCheckpoint, type Checkpoint, captureCheckpoint } from "./directory/checkpoint.ts";
 import {
   type CheckpointStaging,
@@ -95,7 +96,7 @@ export class ReplicatedStore {
     return this.#opened.parts.segments.isDiskFull;
   }
 
-  /** Returns true if the disk has room for `bytes` of frames. A write of the log that fails ends the process. */
+  /** Returns true if the disk has room for `bytes` of frames, and for a start after them. */
   hasRoomFor(bytes: number): boolean {
     const { fileSystem, directory } = this.#options;
     if (this.store.housekeeping.disk.unusedBytes >= bytes + AMPLE_BYTES) return true;
@@ -181,7 +182,11 @@ export class ReplicatedStore {
   }
 
   async close(): Promise<void> {
+    const { fileSystem, directory } = this.#options;
+    const { pipeline } = this.store;
     await this.store.close();
+    // The files of an abandoned store may have been replaced.
+    if (!pipeline.isStopped) markSynced(fileSystem, `${directory}/wal`, pipeline.settledIndex);
     await this.#options.executor.close();
   }
 }

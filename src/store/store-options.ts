@@ -76,6 +76,10 @@ export interface StoreOptions {
   onCompact?(report: CompactReport): void;
   /** Called when Store.committed has grown: replies whose tag it has reached may leave. */
   onCommitted(): void;
+  /** Called if a start has dropped `bytes` at the end of the log, from frame `index` on. */
+  onLogCut?(bytes: number, index: number): void;
+  /** Room that the log holds back for a full disk (wal/log-room.ts); none by default. */
+  readonly logReserveBytes?: number;
   onRecovering(doneBytes: number, totalBytes: number): void;
 }
 

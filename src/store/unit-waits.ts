@@ -85,7 +85,9 @@ export class UnitWaits {
     if (interrupt === SEGMENT_NARROW) return this.#parts.segments.nextWide();
     if (interrupt === SEGMENT_FULL) {
       this.#parts.pipeline.endTurn();
-      return this.#parts.segments.next(isFreeing);
+      const { segments } = this.#parts;
+      // A write command that runs while writes are refused only deletes, as XTRIM does.
+      return segments.next(isFreeing || (segments.refused !== "none" && this.#records.isWriteCommand));
     }
     if (interrupt === FRAME_SHARED) {
       this.#parts.pipeline.endTurn();

@@ -11,6 +11,7 @@
 import type { FileSystem } from "../base/disk/file-system.ts";
 import { DiskFullError } from "../base/errors.ts";
 import type { EpochRuns } from "./epoch-runs.ts";
+import { moveSynced } from "./log-marks.ts";
 import type { Segment } from "./segment.ts";
 
 /** What is kept of deletable files for other nodes. */
@@ -57,6 +58,9 @@ export class LogFiles {
     backup: new KeptLog(),
     copy: new KeptLog(),
   };
+  #markedIndex = 0;
+  /** The newest sync of the directory, until it has succeeded. */
+  #namesSync: Promise<void> | undefined = undefined;
   isSyncing = false;
   /** Told when files have been deleted: the first frame that is left, and whether one to be kept has gone. */
   onDeleted: ((firstIndex: number, wasToBeKept: boolean) => void) | undefined = undefined;
@@ -87,11 +91,28 @@ export class LogFiles {
     if (this.#hasRemovedNames || this.segments.some((segment) => !segment.isNameDurable)) {
       this.#hasRemovedNames = false;
       const named = this.segments.filter((segment) => !segment.isNameDurable);
-      await this.#fileSystem.syncDirectoryAsync(this.#directory);
+      await this.#syncNames();
       for (const segment of named) segment.isNameDurable = true;
     }
     this.isSyncing = false;
     this.#closeDeleted();
+  }
+
+  /** One runs at a time, and none after a failure: a descriptor does not get an error that was reported before its open. */
+  #syncNames(): Promise<void> {
+    const begin = () => this.#fileSystem.syncDirectoryAsync(this.#directory);
+    const sync = (this.#namesSync?.then(begin) ?? begin()).then(() => {
+      if (this.#namesSync === sync) this.#namesSync = undefined;
+    });
+    this.#namesSync = sync;
+    return sync;
+  }
+
+  async markSynced(index: number): Promise<void> {
+    if (index <= this.#markedIndex || this.#namesSync !== undefined) return;
+    if (!moveSynced(this.#fileSystem, this.#directory, this.#markedIndex, index)) return;
+    this.#markedIndex = index;
+    await this.#syncNames();
   }
 
   /** As sync(), on this thread. */

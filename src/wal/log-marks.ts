@@ -3,12 +3,13 @@
  *
  *     COMMITTED-<index>   Frames up to there are committed. A replica that has taken older tables has more of them than fit its
  *                         memory, and may flush only committed ones.
- *     SYNCED-<index>      A standalone server has stopped in order after that frame. So a bad last frame is damage, and no torn write.
+ *     SYNCED-<index>      Frames up to there were synced and committed at a stop, or at a pause in the writes. So a bad last
+ *                         frame is damage, and no torn write. A truncation never reaches them.
  *
  * A start removes all marks, durably, after it has read the log and before that can change.
  */
 import type { FileSystem } from "../base/disk/file-system.ts";
-import { CorruptionError, DiskFullError } from "../base/errors.ts";
+import { CorruptionError, fitsDisk } from "../base/errors.ts";
 
 type LogMark = "COMMITTED" | "SYNCED";
 const NAME = /^(COMMITTED|SYNCED)-(\d{1,15})$/;
@@ -27,23 +28,31 @@ export function markedIndex(names: readonly string[], mark: LogMark): number {
   return Math.max(0, ...found.map((parts) => Number(parts![2])));
 }
 
-/** REQUIRES: the log is closed, and synced up to `index`. */
-export function markSynced(fileSystem: FileSystem, directory: string, index: number): void {
-  try {
-    fileSystem.open(`${directory}/${logMarkName("SYNCED", index)}`, "create").close();
-    fileSystem.syncDirectory(directory);
-  } catch (error) {
-    // Without the mark, the next start is like one after a crash.
-    if (!(error instanceof DiskFullError)) throw error;
-  }
+/**
+ * Moves the mark SYNCED, which needs no inode, or makes it. Returns false if there is no room: the next start then knows less.
+ * REQUIRES: the log is synced and committed up to `to`.
+ */
+export function moveSynced(fileSystem: FileSystem, directory: string, from: number, to: number): boolean {
+  const pathOf = (index: number) => `${directory}/${logMarkName("SYNCED", index)}`;
+  return fitsDisk(() => {
+    if (fileSystem.exists(pathOf(from))) fileSystem.rename(pathOf(from), pathOf(to));
+    else fileSystem.open(pathOf(to), "create").close();
+  });
 }
 
-/** Throws CorruptionError if the log had frames after `lastIndex` at an orderly stop. */
+/** As moveSynced(), durably, for a log that is closed. */
+export function markSynced(fileSystem: FileSystem, directory: string, index: number): void {
+  const marked = markedIndex(fileSystem.list(directory), "SYNCED");
+  if (index > marked) moveSynced(fileSystem, directory, marked, index);
+  fileSystem.syncDirectory(directory);
+}
+
+/** Throws CorruptionError if a mark says that the log had frames after `lastIndex`. */
 export function requireSynced(fileSystem: FileSystem, directory: string, lastIndex: number): void {
   const index = markedIndex(fileSystem.list(directory), "SYNCED");
   if (lastIndex >= index) return;
   throw new CorruptionError(
-    `frame ${lastIndex + 1} of the log is damaged or missing, though the server stopped in order after frame ${index}. Restore a backup, or remove this file to start without these writes`,
+    `frame ${lastIndex + 1} of the log is damaged or missing, though the server stopped in order or paused after frame ${index}. A node of a replica set needs a copy. Otherwise restore a backup, or remove this file to start without these writes`,
     { path: `${directory}/${logMarkName("SYNCED", index)}` },
   );
 }

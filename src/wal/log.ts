@@ -15,7 +15,7 @@
 
 import { assert } from "../base/assert.ts";
 import type { FileSystem } from "../base/disk/file-system.ts";
-import { CorruptionError, DiskFullError, StoreFault } from "../base/errors.ts";
+import { CorruptionError, fitsDisk, StoreFault } from "../base/errors.ts";
 import { takeBytes } from "../base/memory/loans.ts";
 import type { HashSeed } from "../base/record/order-hash.ts";
 import { findMalformed } from "../base/record/record-form.ts";
@@ -30,6 +30,7 @@ import {
 } from "./frame.ts";
 import { LogFiles, type LogKeeper, type Retention } from "./log-files.ts";
 import { type FrameBytes, LogReader } from "./log-reader.ts";
+import { LogRoom } from "./log-room.ts";
 import { endBehind, positionAfter, type ReceivedFrame, verifyFrames } from "./received-frames.ts";
 import { type Arena, type LogPosition, Segment, segmentFileName } from "./segment.ts";
 
@@ -55,6 +56,8 @@ export interface LogOptions {
   readonly firstSendable?: number;
   /** Records that a segment takes at most when they come from another node. */
   readonly segmentRecordsMax?: number;
+  /** See LogRoom. */
+  readonly reserveBytes?: number | undefined;
   /** Before the first frame of a higher format: makes the directory say so, durably. */
   onFormat?(format: number): void;
   /** Called when a file that is kept for other nodes cannot be read. Tables have its records. */
@@ -75,7 +78,6 @@ export interface AppendEffects {
 }
 
 export class Log {
-  readonly #fileSystem: FileSystem;
   readonly #directory: string;
   readonly #seed: HashSeed;
   readonly #files: LogFiles;
@@ -94,15 +96,14 @@ export class Log {
   #frameRecords = 0;
   #unitStart = 0;
   #unitRecords = 0;
-  /** reserve() gives out the active segment up to this offset. */
+  /** reserve() gives out the active segment up to this offset, as far as its file gets blocks. */
   #roomEnd = 0;
   /** See FrameFields; for the open frame. */
   #endsImages = false;
   /** Bytes written to log files since the start, for statistics. */
   writtenBytes = 0;
   syncCount = 0;
-  /** True if the last attempt to create a file has found no inode, quota or descriptor. */
-  lacksFile = false;
+  readonly room: LogRoom;
   /** Index that the open frame will have. */
   openIndex: number;
   /** Sequence that the next record will have. */
@@ -121,7 +122,8 @@ export class Log {
   commitIndex = Number.POSITIVE_INFINITY;
 
   constructor(fileSystem: FileSystem, directory: string, options: LogOptions) {
-    this.#fileSystem = fileSystem;
+    this.room = new LogRoom(fileSystem, directory, options.reserveBytes);
+    this.room.keepReserve();
     this.#directory = directory;
     this.#seed = options.seed;
     this.#epochs = options.epochs ?? new EpochRuns();
@@ -262,16 +264,17 @@ export class Log {
 
   /**
    * Starts a new active segment in `arena`. REQUIRES: no open records; what was closed is written.
-   * The new file's name becomes durable with the next sync. `endsImages` is for the next own frame.
+   * The new file's name becomes durable with the next sync. `endsImages` is for the next own frame. Throws DiskFullError.
    */
-  roll(arena: Arena, endsImages = false): Segment {
+  roll(arena: Arena, endsImages = false, isUrgent = true): Segment {
+    assert(this.#frameRecords === 0, "the log rolls with an open frame");
+    const number = this.nextSegmentNumber;
+    const { file, bytes } = this.room.create(this.#nextPath, isUrgent);
     // The segment that ends may have no frame that has told it.
     this.#endsImages ||= endsImages;
-    assert(this.#frameRecords === 0, "the log rolls with an open frame");
     this.#segments.at(-1)?.cutFile();
-    const number = this.nextSegmentNumber;
-    const file = this.#fileSystem.open(this.#nextPath, "create");
     const segment = new Segment({ number, start: this.#position }, arena, file, false);
+    segment.allocatedEnd = bytes;
     writeSegmentHeader(arena, { number, seed: this.#seed, firstIndex: this.openIndex });
     this.#segments.push(segment);
     this.#active = segment;
@@ -280,27 +283,15 @@ export class Log {
   }
 
   /** As roll(). Returns undefined if the disk has no room for another file; the active segment then stays. */
-  tryRoll(arena: Arena, endsImages = false): Segment | undefined {
-    return this.#ifFileFits(() => this.roll(arena, endsImages));
+  tryRoll(arena: Arena, endsImages = false, isUrgent = false): Segment | undefined {
+    if (this.room.isLacking && !isUrgent) return undefined;
+    return fitsDisk(() => this.roll(arena, endsImages, isUrgent)) ? this.#active : undefined;
   }
 
-  /** Updates `lacksFile`. Recovery drops the empty file that a crash may leave. */
-  probeFile(): void {
-    this.#ifFileFits(() => {
-      this.#fileSystem.open(this.#nextPath, "create").close();
-      this.#fileSystem.remove(this.#nextPath);
-    });
-  }
-
-  #ifFileFits<T>(create: () => T): T | undefined {
-    this.lacksFile = false;
-    try {
-      return create();
-    } catch (error) {
-      if (!(error instanceof DiskFullError)) throw error;
-      this.lacksFile = true;
-      return undefined;
-    }
+  /** Looks whether a lack of room has ended. */
+  probeRoom(): void {
+    this.room.probe(this.#nextPath);
+    this.#allocateOpenFrame();
   }
 
   get #nextPath(): string {
@@ -323,20 +314,37 @@ export class Log {
   rollback(): void {
     this.nextSequence -= this.#frameRecords - this.#unitRecords;
     const { arena, end } = this.#active;
+    this.#active.end = this.#unitStart;
+    this.#frameRecords = this.#unitRecords;
     if (end > arena.segmentBytes && this.#unitStart <= arena.segmentBytes) {
       arena.release(arena.segmentBytes);
       this.#roomEnd = arena.segmentBytes;
+      this.#releaseBlocks();
     }
-    this.#active.end = this.#unitStart;
-    this.#frameRecords = this.#unitRecords;
   }
 
-  /** Room for a record of `bytes` (a multiple of 8) in the open frame: its offset, or −1 when it does not fit. */
+  /** Gives back the blocks after the end of the active file. */
+  #releaseBlocks(): void {
+    const segment = this.#active;
+    if (segment.file.allocate === undefined) return;
+    // Its header may not be written yet.
+    this.write();
+    segment.file.truncate(segment.file.size());
+    segment.allocatedEnd = segment.writtenEnd;
+    this.#allocateOpenFrame();
+  }
+
+  /** Room for a record of `bytes` (a multiple of 8) in the open frame: its offset, or −1 when it does not fit the segment or the disk. */
   reserve(bytes: number): number {
     const segment = this.#active;
     const offset = segment.end;
-    if (offset + bytes > this.#roomEnd) return -1;
-    segment.end = offset + bytes;
+    const end = offset + bytes;
+    if (end > this.#roomEnd) return -1;
+    if (end > segment.allocatedEnd && !this.room.extend(segment, end)) {
+      this.#roomEnd = segment.arena.segmentBytes;
+      return -1;
+    }
+    segment.end = end;
     this.#frameRecords++;
     this.nextSequence++;
     return offset;
@@ -397,15 +405,16 @@ export class Log {
 
   /**
    * Puts frames of another node behind the log's last one; write() and sync() as for its own. Returns how many bytes of
-   * them: fewer than there are when an arena or a file is missing. Throws BadFrameError when one of them is not whole or does not
+   * them: fewer than there are when an arena or room on the disk is missing. Throws BadFrameError when one of them is not whole or does not
    * follow; then none is appended. REQUIRES: no open records.
    */
   appendFrames(bytes: Buffer, effects: AppendEffects): number {
     assert(this.#frameRecords === 0, "frames arrive within a frame");
     const frames = verifyFrames(bytes, this.#position);
     for (const frame of frames) {
-      if (!this.#fits(frame, effects) && !this.#rollFor(effects, frame.end - frame.start))
-        return frame.start;
+      const frameBytes = frame.end - frame.start;
+      if (!this.#fits(frame, effects) && !this.#rollFor(effects, frameBytes)) return frame.start;
+      if (!this.room.extend(this.#active, this.#frameStart + frameBytes)) return frame.start;
       this.#appendFrame(bytes, frame, effects);
     }
     return bytes.length;
@@ -425,7 +434,8 @@ export class Log {
     const arena = effects.nextArena(SEGMENT_HEADER_BYTES + frameBytes);
     if (arena === undefined) return false;
     this.write();
-    const segment = this.tryRoll(arena);
+    // An election needs one empty frame.
+    const segment = this.tryRoll(arena, false, frameBytes === FRAME_HEADER_BYTES);
     if (segment === undefined) effects.returnArena?.(arena);
     else effects.onSegment(segment);
     return segment !== undefined;
@@ -503,9 +513,10 @@ export class Log {
     return this.#reader.read(from, Math.min(to, this.writtenIndex), bytesMax);
   }
 
-  /** True when the open frame's header lies within the size of a segment; otherwise the caller rolls before anything else. */
+  /** True when the open frame's header lies within the size of a segment, and has its block; otherwise the caller rolls before anything else. */
   get hasRoomForFrame(): boolean {
-    return this.#frameStart + FRAME_HEADER_BYTES <= this.#active.arena.segmentBytes;
+    const { arena, allocatedEnd } = this.#active;
+    return this.#frameStart + FRAME_HEADER_BYTES <= Math.min(arena.segmentBytes, allocatedEnd);
   }
 
   /** Writes all closed frames to the active segment's file. */
@@ -543,6 +554,12 @@ export class Log {
     this.durableIndex = this.writtenIndex;
   }
 
+  /** Tells the next start that frames up to `index` were durable. REQUIRES: they are, and no truncation will drop them. */
+  markSynced(index: number): Promise<void> {
+    assert(index <= this.durableIndex, "a mark of frames that are not durable");
+    return this.#files.markSynced(index);
+  }
+
   /** The records of all segments before `segment` are in tables: their files go. */
   deleteBefore(segment: Segment): void {
     this.#files.deleteBefore(segment.number, this.#deletableIndex);
@@ -575,6 +592,12 @@ export class Log {
     this.#frameRecords = 0;
     this.#roomEnd = this.#active.arena.segmentBytes;
     this.#active.end += FRAME_HEADER_BYTES;
+    this.#allocateOpenFrame();
     this.beginUnit();
+  }
+
+  #allocateOpenFrame(): void {
+    const segment = this.#active;
+    if (segment.end <= segment.arena.segmentBytes) this.room.extend(segment, segment.end);
   }
 }

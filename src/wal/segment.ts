@@ -220,6 +220,8 @@ export class Segment {
   end = SEGMENT_HEADER_BYTES;
   writtenEnd = 0;
   syncedEnd = 0;
+  /** The file has blocks up to here (log-room.ts). */
+  allocatedEnd = 0;
   /** True from a truncation of the file until the next sync begins. */
   #isCut = false;
   #zeroedEnd = 0;
@@ -256,6 +258,13 @@ export class Segment {
     this.isNameDurable = isNameDurable;
   }
 
+  /** Throws DiskFullError. */
+  allocate(end: number): void {
+    const start = Math.max(this.allocatedEnd, this.writtenEnd);
+    if (start < end) this.file.allocate?.(start, end);
+    this.allocatedEnd = end;
+  }
+
   /** Called before a sync that clients wait for. Writes zeros for the next frames if this sync makes the file longer anyway. */
   zeroAhead(): void {
     const { writtenEnd } = this;
@@ -277,6 +286,7 @@ export class Segment {
     if (end >= Math.max(this.writtenEnd, this.#zeroedEnd)) return;
     this.file.truncate(end);
     this.writtenEnd = end;
+    this.allocatedEnd = end;
     this.syncedEnd = Math.min(this.syncedEnd, end);
     this.#zeroedEnd = 0;
     this.#isCut = true;

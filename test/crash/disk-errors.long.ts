@@ -5,9 +5,10 @@
  * strace injects the errors into the system calls of the log; a small tmpfs is a disk that fills up.
  */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
-import { mkdtempSync, rmSync, statfsSync, writeFileSync } from "node:fs";
+import { appendFileSync, mkdirSync, mkdtempSync, rmSync, statfsSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { askAll as askServer } from "../support/dkv-cluster.ts";
 import { DkvProcess } from "../support/dkv-process.ts";
 import {
   decodeReply,
@@ -51,6 +52,19 @@ async function writeUntilDeath(port: number): Promise<number> {
     expect(reply).toBe("OK");
   }
   throw new Error("the injected error never came");
+}
+
+/** As writeUntilDeath(), for a server that lives on. */
+async function writeUntilRefusal(port: number): Promise<number> {
+  const connection = await RawConnection.open(port);
+  for (let i = 0; i < WRITES_MAX; i++) {
+    const reply = await ask(connection, "SET", `key-${i}`, `value-${i}`.padEnd(2000, "."));
+    if (reply === "OK") continue;
+    connection.close();
+    expect(reply).toStartWith("-MISCONF");
+    return i;
+  }
+  throw new Error("no write was refused");
 }
 
 async function expectAll(directory: string, policy: string, count: number): Promise<void> {
@@ -121,13 +135,14 @@ describe.skipIf(whyNoTrace !== "")(`a failing disk${whyNoTrace}`, () => {
 });
 
 const DISK_BYTES = 48 * 1024 * 1024;
+const INODES = 1000;
 const FILL_BYTES = 38 * 1024 * 1024;
 const LOG_ROOM_BYTES = 512 * 1024;
 const MERGE_BALLAST_BYTES = 20 * 1024 * 1024;
 
 function mountSmallDisk(at: string): boolean {
   Bun.spawnSync(["mkdir", "-p", at]);
-  const options = `size=${DISK_BYTES}`;
+  const options = `size=${DISK_BYTES},nr_inodes=${INODES}`;
   return Bun.spawnSync(["mount", "-t", "tmpfs", "-o", options, "tmpfs", at]).exitCode === 0;
 }
 
@@ -230,8 +245,40 @@ describe.skipIf(whyNoMount !== "")(`a full disk${whyNoMount}`, () => {
     TIMEOUT_MS,
   );
 
+  test.each(["blocks", "inodes"])(
+    "reads, deletions and starts work when another program has taken all %s",
+    async (what) => {
+      const folder = join(disk, what);
+      const options = { directory: join(folder, "data"), arguments: ["--min-free-disk", "0"] };
+      mkdirSync(folder);
+      let server = await DkvProcess.start(options);
+      const askAll = (...lines: string[]) => askServer(server.port, lines.map((line) => line.split(" ")));
+      const ballast = Buffer.alloc(what === "blocks" ? DISK_BYTES : 0);
+      const fill = () => {
+        for (let i = 0; i < INODES; i++) appendFileSync(join(folder, `${i}`), ballast);
+      };
+      try {
+        expect(fill).toThrow("ENOSPC");
+        expect(await writeUntilRefusal(server.port)).toBeGreaterThan(5);
+        for (let start = 0; start < 2; start++) {
+          expect(await askAll(`DEL key-${start}`, "STRLEN key-5")).toEqual([1, 2000]);
+          await server.terminate();
+          expect(fill).toThrow("ENOSPC");
+          server = await DkvProcess.start(options);
+        }
+        expect(await askAll("EXISTS key-0 key-1", "FLUSHALL", "DBSIZE")).toEqual([0, "OK", 0]);
+        for (let i = 0; i < INODES; i++) rmSync(join(folder, `${i}`), { force: true });
+        expect(await until(async () => (await askAll("SET a b"))[0] === "OK", 60_000)).toBe(true);
+      } finally {
+        await server.kill();
+        rmSync(folder, { recursive: true });
+      }
+    },
+    TIMEOUT_MS,
+  );
+
   test(
-    "a disk without any room ends dkv, and nothing that it answered is lost",
+    "a disk without any room refuses writes, and nothing that dkv answered is lost",
     async () => {
       const directory = join(disk, "full");
       const policy = "always";
@@ -244,9 +291,9 @@ describe.skipIf(whyNoMount !== "")(`a full disk${whyNoMount}`, () => {
         // Less room than a segment of the log takes: a flush without room would end nothing.
         const { bavail, bsize } = statfsSync(disk);
         writeFileSync(ballast, Buffer.alloc(bavail * bsize - LOG_ROOM_BYTES));
-        const answered = await writeUntilDeath(server.port);
-        expect(await server.exitCode(EXIT_MS_MAX)).toBe(1);
-        expect(server.output).toContain("ENOSPC");
+        const answered = await writeUntilRefusal(server.port);
+        expect(answered).toBeGreaterThan(0);
+        await server.kill();
         rmSync(ballast);
         await expectAll(directory, policy, answered);
       } finally {

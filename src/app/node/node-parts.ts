@@ -1,5 +1,6 @@
 /** The parts of which every kind of node is built. main.ts and playground.ts make them. */
 
+import { RESERVE_BYTES } from "../../wal/log-room.ts";
 import { INVARIANTS } from "../../base/assert.ts";
 import type { Clock } from "../../base/clock.ts";
 import type { FileSystem } from "../../base/disk/file-system.ts";
@@ -137,6 +138,9 @@ export function storeOptions(parts: NodeParts): CommonStoreOptions {
         figures,
         COMPACT_MESSAGES[state],
       ),
+    logReserveBytes: RESERVE_BYTES,
+    onLogCut: (cutBytes, frame) =>
+      log.warn({ cutBytes, frame }, "the log ended in an incomplete write, which was cut off. Unless the server has crashed or lost power, check the disk"),
     onRecovering: (done, total) => log.info({ done, total }, "replaying the log"),
   };
 }

@@ -20,6 +20,7 @@ import {
   withDescriptor,
 } from "../process/spare-descriptors.ts";
 import { showProgress } from "../progress.ts";
+import { allocateBlocks } from "./allocation.ts";
 import { DirectReads } from "./direct-reads.ts";
 import { type Cached, dropCached, PageResidence, readCached } from "./page-cache.ts";
 import { beginBlockingCall, endBlockingCall } from "./running-calls.ts";
@@ -38,6 +39,8 @@ export interface File {
   readUncached?(into: Uint8Array, position: number): number;
   /** Makes later reads take their bytes from the disk again. */
   dropCached?(): void;
+  /** Makes sure that writes of [start, end) find room, until a truncation. The size stays. Throws DiskFullError. */
+  allocate?(start: number, end: number): void;
   /** Writes all bytes or throws. */
   write(bytes: Uint8Array, position: number): void;
   /** Calls fdatasync(2). A failure is final and never retried. */
@@ -169,6 +172,18 @@ class DiskFile implements File {
         else reject(new DiskError(`cannot read: ${cause.message}`, { path: this.path, cause }));
       });
     });
+  }
+
+  allocate(start: number, end: number): void {
+    const code = allocateBlocks(this.#descriptor, start, end);
+    if (code === undefined) return;
+    const { path } = this;
+    if (FULL.has(code)) throw new DiskFullError(`cannot allocate: ${code}`, { path });
+    // Not every file system allocates. A write reports any real fault.
+    if (!fs.existsSync(path)) return;
+    const status = attempt("stat file system", path, () => fs.statfsSync(path));
+    if (freeBytesOf(status) < end - this.size())
+      throw new DiskFullError("cannot allocate: ENOSPC", { path });
   }
 
   /** Hot: once a turn, so without a closure. */
@@ -318,7 +333,7 @@ export class DiskFileSystem implements FileSystem {
   }
 
   rename(from: string, to: string): void {
-    attempt("rename", from, () => fs.renameSync(from, to));
+    attemptToGrow("rename", from, () => fs.renameSync(from, to));
   }
 
   remove(path: string): void {

@@ -12,7 +12,7 @@
  */
 import { xxh64 } from "../../base/bytes/checksum.ts";
 import type { File, FileSystem } from "../../base/disk/file-system.ts";
-import { CorruptionError } from "../../base/errors.ts";
+import { CorruptionError, fitsDisk } from "../../base/errors.ts";
 import {
   applyEdit,
   decodeEdit,
@@ -36,6 +36,8 @@ const CURRENT_BYTES_MAX = 64;
 const LOST_EDIT =
   "the last edit of the manifest is damaged, and the files that it replaced are gone";
 
+/** Blocks for the next edits, so that FLUSHALL can free a disk that has none left. */
+const AHEAD_BYTES = 32 * 1024;
 const encoder = new TextEncoder();
 const decoder = new TextDecoder("utf-8", { fatal: true });
 
@@ -256,6 +258,25 @@ export class Manifest {
     return this.#file.path;
   }
 
+  /** Returns true if the disk has room for append(). `state` is the one before the edit. */
+  hasRoomFor(edit: VersionEdit, state: VersionState): boolean {
+    const { length } = encodeManifestRecord(edit);
+    if (this.#bytes <= this.#rollBytes) return this.#allocate(length);
+    const files: File[] = [];
+    const fits = fitsDisk(() => {
+      for (const name of [manifestName(this.#id + 1), CURRENT_TEMPORARY])
+        files.push(this.#fileSystem.open(`${this.#directory}/${name}`, "create"));
+      files[0]!.allocate?.(0, encodeManifestRecord(snapshotEdit(state)).length + length + AHEAD_BYTES);
+    });
+    // The files stay for the roll, and a start removes them.
+    for (const file of files) file.close();
+    return fits;
+  }
+
+  #allocate(bytes: number): boolean {
+    return fitsDisk(() => this.#file.allocate?.(this.#bytes, this.#bytes + bytes));
+  }
+
   /** Resolves once the edit, which led to `state`, is on stable storage. One call at a time. */
   async append(edit: VersionEdit, state: VersionState): Promise<void> {
     if (this.#bytes > this.#rollBytes) {
@@ -265,6 +286,7 @@ export class Manifest {
     const bytes = encodeManifestRecord(edit);
     this.#file.write(bytes, this.#bytes);
     this.#bytes += bytes.length;
+    this.#allocate(AHEAD_BYTES);
     await this.#file.syncAsync();
   }
 
@@ -287,6 +309,7 @@ export class Manifest {
     } finally {
       current.close();
     }
+    this.#allocate(AHEAD_BYTES);
     // The manifest's own name must be durable before CURRENT can name it.
     yield "directory";
     this.#fileSystem.rename(temporary, `${this.#directory}/${CURRENT}`);

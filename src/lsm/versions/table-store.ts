@@ -136,6 +136,10 @@ export class TableStore {
     return this.#manifest?.isKept === true;
   }
 
+  hasRoomFor(edit: VersionEdit): boolean {
+    return this.#manifest!.hasRoomFor({ ...edit, nextTableId: this.#nextTableId }, this.state);
+  }
+
   get failure(): Error | undefined {
     return this.#failure;
   }

@@ -20,6 +20,7 @@ import {
 import { RunIterator } from "../../lsm/versions/run-iterator.ts";
 import { EPOCHS_FILE, readEpochs } from "../../wal/epoch-runs.ts";
 import { isLogMark, requireSynced } from "../../wal/log-marks.ts";
+import { RESERVE_FILE } from "../../wal/log-room.ts";
 import { segmentNumberOf } from "../../wal/segment.ts";
 import { BACKUP_DIRECTORY } from "../directory/archive-access.ts";
 import { INSTALLATION, STAGING } from "../directory/checkpoint-staging.ts";
@@ -240,7 +241,7 @@ class DirectoryCheck {
     const path = `${directory}/${WAL}`;
     if (!fileSystem.exists(path)) this.#findings.addLoss("the log's directory is missing", path);
     for (const name of this.#list(WAL)) {
-      if (segmentNumberOf(name) !== undefined || isLogMark(name)) continue;
+      if (segmentNumberOf(name) !== undefined || isLogMark(name) || name === RESERVE_FILE) continue;
       if (name === EPOCHS_FILE) {
         this.#findings.attempt(() => readEpochs(fileSystem, path), true);
         continue;

@@ -123,7 +123,7 @@ export class Keyspace {
     const { replica, nowMs } = this.#store;
     if (replica !== undefined && Math.min(latest, nowMs) > replica.clockMs) throw EXPIRY_UNDECLARED;
     if (replica !== undefined || latest <= log.clockMs) return;
-    if (this.#store.housekeeping.deletionRefusal !== undefined) return;
+    if (this.#store.housekeeping.deletionRefusal !== undefined || log.room.isLacking) return;
     if (!log.hasRoomForFrame) throw SEGMENT_FULL;
     pipeline.noteShown(this.#store.nowMs);
     this.#records.tagAtLeast(log.openIndex);

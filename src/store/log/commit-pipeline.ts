@@ -79,6 +79,8 @@ export class CommitPipeline {
   #isGathering = false;
   /** Turns.sendCount after the replies of the last sync; −1 if clients were answered during that sync. */
   #sendCount = -1;
+  /** The log's next sequence at the last tick. */
+  #tickSequence = 0;
   /** Index of the newest committed frame. */
   committed: number;
   /** True on a replica: another node makes the frames. */
@@ -296,7 +298,17 @@ export class CommitPipeline {
     this.#startSync();
   }
 
+  /** Frames up to this index are on this disk for good. */
+  get settledIndex(): number {
+    return Math.min(this.committed, this.#log.durableIndex);
+  }
+
   #tick(): void {
+    const log = this.#log;
+    // During a pause no later frame calls the last ones durable.
+    if (log.nextSequence === this.#tickSequence && !this.isSyncing && !this.#failed)
+      log.markSynced(this.settledIndex).catch((error: Error) => this.#fail(error));
+    this.#tickSequence = log.nextSequence;
     if (this.#policy === "everysec") this.#startSync();
   }
 
@@ -349,7 +361,8 @@ export class CommitPipeline {
       return;
     }
     try {
-      if (this.#policy === "always") this.#log.active.zeroAhead();
+      // The cut of zeros would give back the reserve's blocks, too.
+      if (this.#policy === "always" && !this.#log.room.isLacking) this.#log.active.zeroAhead();
     } catch (error) {
       this.#fail(error as Error);
       return;

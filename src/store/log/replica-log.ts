@@ -103,7 +103,10 @@ export class ReplicaLog implements AppendEffects {
     const resident = this.#segments.residents.find(({ segment }) => segment === last);
     const goesOn = resident === undefined ? last !== undefined : resident.phase !== "flushed";
     if (goesOn) log.resume(last!);
-    else this.onSegment(log.roll(await takeArena()));
+    else {
+      const next = this.#segments.rollAtStart(log, await takeArena());
+      if (next !== undefined) this.onSegment(next);
+    }
     if (this.#segments.residents.length === 0) {
       const waiting = this.#waiting.slice(this.#next);
       const first = waiting.find(({ segment }) => segment === this.#unadopted[0]) ?? waiting[0];

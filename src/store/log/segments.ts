@@ -88,6 +88,10 @@ export class Segments {
   /** The group of the active segment. */
   #group = 0;
   readonly #waiters: (() => void)[] = [];
+  /** Units that cannot be refused, and wait until the log has room. They would use up its reserve. */
+  readonly #roomWaiters: (() => void)[] = [];
+  /** The commands that are refused since the log lacks room. */
+  refused: "none" | "writes" | "deletions" = "none";
   #flushBeganMs = 0;
   #lastFlushMs = 0;
   #failure: Error | undefined = undefined;
@@ -158,6 +162,21 @@ export class Segments {
     );
   }
 
+  /** Returns the segment that follows the recovered ones. Without room for it, the last one stays active if it can: that is enough for reads. */
+  rollAtStart(log: Log, arena: Arena): Segment | undefined {
+    const last = this.#residents.at(-1);
+    if (last === undefined || last.segment !== log.segments.at(-1)) return log.roll(arena);
+    const { segment, memory, phase } = last;
+    const isEmpty = segment.recordCount === 0 && memory.firstSequence === log.nextSequence;
+    if (segment.arena.isWide || !(phase === "active" || isEmpty)) return log.roll(arena);
+    const next = log.tryRoll(arena);
+    if (next !== undefined) return next;
+    this.arenas.give(arena);
+    last.phase = "active";
+    log.resume(segment);
+    return undefined;
+  }
+
   get residents(): readonly Resident[] {
     return this.#residents;
   }
@@ -206,9 +225,9 @@ export class Segments {
     );
   }
 
-  /** Whether the last flush, or the log's next file, found no room on the disk. Both wait for retry(). */
+  /** Whether the last flush, or the log, found no room on the disk. Both wait for retry(). */
   get isDiskFull(): boolean {
-    return this.#isDiskFull || this.#log?.lacksFile === true;
+    return this.#isDiskFull || this.#log?.room.isLacking === true;
   }
 
   get isClosing(): boolean {
@@ -290,10 +309,10 @@ export class Segments {
     return this.#rollInto(arena);
   }
 
-  #rollInto(arena: Arena): boolean {
+  #rollInto(arena: Arena, isUrgent = false): boolean {
     const log = this.#log!;
     const hasImages = this.#parts.memtable.active.imageBytes > 0;
-    const segment = log.tryRoll(arena, hasImages);
+    const segment = log.tryRoll(arena, hasImages, isUrgent);
     if (segment === undefined) this.#parts.pool.give(arena);
     else this.adopt(segment, log.nextSequence);
     this.maybeFlush();
@@ -307,9 +326,27 @@ export class Segments {
    */
   next(isFreeing: boolean): Promise<void> | undefined {
     if (this.roll()) return undefined;
+    if (this.#log!.room.isLacking && this.heldUnit === undefined) return this.#nextWithoutRoom(isFreeing);
     // On a full disk no arena becomes free until something is deleted.
     const mayExtend = isFreeing && this.#isDiskFull && this.arenas.extraCount === 0;
     return mayExtend && this.#rollInto(this.extend()) ? undefined : this.#stall();
+  }
+
+  /** A deletion gets the log's reserve. Any other command runs again, and is refused then. */
+  #nextWithoutRoom(isFreeing: boolean): Promise<void> | undefined {
+    // After an empty segment another one would not help.
+    if (isFreeing && this.#log!.active.lastIndex > 0) {
+      const arena = this.takeArena() ?? (this.arenas.extraCount === 0 ? this.extend() : undefined);
+      if (arena !== undefined && this.#rollInto(arena, true)) {
+        this.#parts.onFlushed(false);
+        return undefined;
+      }
+    }
+    if (this.refused === "deletions")
+      return new Promise((resolve) => this.#roomWaiters.push(resolve));
+    this.refused = isFreeing || this.refused === "writes" ? "deletions" : "writes";
+    this.#parts.onFlushed(false);
+    return Promise.resolve();
   }
 
   #stall(): Promise<void> {
@@ -470,6 +507,7 @@ export class Segments {
 
   /** Makes everything that waits for an arena try again now. */
   letGo(): void {
+    for (const resolve of this.#roomWaiters.splice(0)) resolve();
     this.#wake();
   }
 
@@ -550,10 +588,12 @@ export class Segments {
 
   /** Called once a second. Tries a flush or a file again that found no room. */
   retry(): void {
-    if (this.#log?.lacksFile && !this.#isClosing) {
-      this.#log.probeFile();
-      // Units that wait for the next segment now get it, or are refused.
-      this.#wake();
+    if (this.#log?.room.isLacking && !this.#isClosing) {
+      this.#log.probeRoom();
+      const { isLacking } = this.#log.room;
+      if (this.refused !== "none") this.refused = isLacking ? "writes" : "none";
+      if (isLacking) this.#wake();
+      else this.letGo();
     }
     if (!this.#isDiskFull || this.#isClosing || this.#flushing !== undefined) return;
     if (++this.#retryCalls % RETRY_CALLS === 0) this.report(this.flush());

@@ -9,7 +9,6 @@
  *
  * A unit stays within one frame however long it is. So commit, truncation, elections and checkpoints never meet a part of one.
  */
-import { assert } from "../../base/assert.ts";
 import { DiskFullError } from "../../base/errors.ts";
 import { notePassing } from "../../base/memory/passing-buffer.ts";
 import { ANY_SIZE_FORMAT } from "../../base/record/formats.ts";
@@ -64,6 +63,7 @@ export class WideUnits {
   reserve(bytes: number): number {
     const log = this.#log;
     const { arena, end } = log.active;
+    if (log.room.isLacking) this.#refuse(NO_DISK_ROOM, bytes);
     if (!log.canExtendRoom || end <= arena.segmentBytes) this.#enter(bytes);
     else this.#refuse(this.#refusalOfSize(bytes), bytes);
     // maxmemory may have been raised since the wide arena was taken.
@@ -72,11 +72,11 @@ export class WideUnits {
     notePassing(bytes);
     log.extendRoom(bytes);
     const offset = log.reserve(bytes);
-    assert(offset >= 0, "a record does not fit the room that it was given");
+    if (offset < 0) throw NO_DISK_ROOM;
     return offset;
   }
 
-  /** Throws if the open unit is wide and the disk no longer has room for it. A failed write of the log would end the process. */
+  /** Throws if the open unit is wide and the disk no longer has room for it and its tables. */
   checkDisk(unitBytes: number): void {
     if (unitBytes > this.#log.unitBytesMax && unitBytes > this.#measureDisk()) throw NO_DISK_ROOM;
   }
@@ -86,7 +86,9 @@ export class WideUnits {
     const { fileSystem, directory, minFreeDiskBytes } = this.#options;
     // A wide segment leaves memory only by a flush, and its file goes only after its tables are written.
     if (this.#segments.isDiskFull) return 0;
-    return (fileSystem.freeBytes(directory) - minFreeDiskBytes()) / 2;
+    const { file, allocatedEnd, writtenEnd } = this.#log.active;
+    const ownBytes = file.allocate === undefined ? 0 : Math.max(0, allocatedEnd - writtenEnd);
+    return (fileSystem.freeBytes(directory) + ownBytes - minFreeDiskBytes()) / 2;
   }
 
   /** Throws unless the open unit may go beyond the size of a segment. */

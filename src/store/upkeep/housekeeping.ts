@@ -39,7 +39,7 @@ const NO_TABLE_ROOM =
   "MISCONF Writes are refused: the disk has no room for the next table. Delete keys or free some space; reads go on.";
 const NO_RECORD_ROOM =
   "MISCONF Writes are refused: the disk has no room for another record. Free some space; reads go on.";
-const NO_LOG_FILE =
+const NO_LOG_ROOM =
   "MISCONF Writes are refused: the disk has no room for another file. Free some inodes or space; reads go on.";
 const DISK_CHECK_MS = 1000;
 /** The disk is short of space if less than this many times `minFreeDiskBytes` is free. */
@@ -74,6 +74,7 @@ export class Housekeeping {
   #isClosing = false;
   readonly #tidying: Tidying;
   #isDiskShort = false;
+  #hasRecordRoom = true;
   /** Free space on the disk at the last check, with the space that is held for others. */
   freeBytes = 0;
   /** The error reply for writes that add data; undefined if they are accepted. Set whenever one of the next two is. */
@@ -215,7 +216,7 @@ export class Housekeeping {
   /** Whether the store may write without a client now, for example to remove an expired key. */
   get mayWrite(): boolean {
     // Removing expired keys frees space, so a refusal of writes alone does not stop it.
-    return this.#isWriter && this.deletionRefusal === undefined && !this.#parts.segments.isDiskFull;
+    return this.#isWriter && this.#hasRecordRoom && !this.#parts.segments.isDiskFull;
   }
 
   /** Whether expired keys may be removed now. */
@@ -300,12 +301,14 @@ export class Housekeeping {
       freeBytes < minFreeBytes && !(this.eviction.canEvict && freeBytes >= DELETION_ROOM_BYTES);
     this.#isDiskShort = isStuck || lsm.lacksRoom || freeBytes < SHORT_FACTOR * minFreeBytes;
     const refusal = isStuck ? NO_TABLE_ROOM : isFull ? DISK_FULL : undefined;
-    this.deletionRefusal =
-      refusal !== undefined && freeBytes < DELETION_ROOM_BYTES ? NO_RECORD_ROOM : undefined;
-    if (this.#parts.log.lacksFile) this.deletionRefusal = NO_LOG_FILE;
-    this.changeRefusal =
-      this.deletionRefusal ?? (isStuck || freeBytes < CHANGE_ROOM_BYTES ? refusal : undefined);
-    this.refusal =
-      this.deletionRefusal ?? refusal ?? (this.eviction.isFull ? DATA_FULL : undefined);
+    const { room } = this.#parts.log;
+    const isNearEnd = refusal !== undefined && freeBytes < DELETION_ROOM_BYTES;
+    const noRoom = isNearEnd ? NO_RECORD_ROOM : room.isLacking ? NO_LOG_ROOM : undefined;
+    this.#hasRecordRoom = noRoom === undefined;
+    // A replica set keeps its reserves for elections.
+    const hasReserve = room.reserveBytes > 0 && options.replication === undefined;
+    this.deletionRefusal = hasReserve && segments.refused !== "deletions" ? undefined : noRoom;
+    this.changeRefusal = noRoom ?? (isStuck || freeBytes < CHANGE_ROOM_BYTES ? refusal : undefined);
+    this.refusal = noRoom ?? refusal ?? (this.eviction.isFull ? DATA_FULL : undefined);
   }
 }
