@@ -82,4 +82,3 @@ export function fitsDisk(action: () => void): boolean {
     throw error;
   }
 }
-

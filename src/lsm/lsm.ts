@@ -413,7 +413,9 @@ export class Lsm {
   #storeDeletions(): void {
     this.#deletionsLackRoom = false;
     const applied = this.#tables.apply((state) => {
-      const due = this.#committing.splice(0).filter(({ sequence }) => sequence >= state.flushedSequence);
+      const due = this.#committing
+        .splice(0)
+        .filter(({ sequence }) => sequence >= state.flushedSequence);
       const change = deletionEdit(state.rangeDeletions, due);
       if (change.rangeDeletions.length === 0) return undefined;
       const edit = { added: [], removed: coveredTables(state, change.rangeDeletions), ...change };

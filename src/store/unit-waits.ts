@@ -87,7 +87,9 @@ export class UnitWaits {
       this.#parts.pipeline.endTurn();
       const { segments } = this.#parts;
       // A write command that runs while writes are refused only deletes, as XTRIM does.
-      return segments.next(isFreeing || (segments.refused !== "none" && this.#records.isWriteCommand));
+      return segments.next(
+        isFreeing || (segments.refused !== "none" && this.#records.isWriteCommand),
+      );
     }
     if (interrupt === FRAME_SHARED) {
       this.#parts.pipeline.endTurn();

@@ -1,5 +1,5 @@
 /**
- * The files of the log's segments: what is synced, and which are deleted when.
+ * The files of the log's segments: which are deleted when.
  *
  *     deleted | kept for other nodes | newest durable frame … | unsynced
  *
@@ -12,6 +12,7 @@ import type { FileSystem } from "../base/disk/file-system.ts";
 import { DiskFullError } from "../base/errors.ts";
 import type { EpochRuns } from "./epoch-runs.ts";
 import { moveSynced } from "./log-marks.ts";
+import { LogSyncs } from "./log-syncs.ts";
 import type { Segment } from "./segment.ts";
 
 /** What is kept of deletable files for other nodes. */
@@ -47,8 +48,6 @@ export class LogFiles {
   readonly segments: Segment[];
   /** Segments whose files are removed but still open. */
   readonly #deleted: Segment[] = [];
-  /** A power failure may bring a removed file back, as replay expects: the next sync of the directory ends that. */
-  #hasRemovedNames = false;
   /** Number of the first segment whose records are not all in tables. */
   #deletableBefore = 0;
   /** Earlier frames are of no use to other nodes, since one of them is damaged. */
@@ -59,9 +58,7 @@ export class LogFiles {
     copy: new KeptLog(),
   };
   #markedIndex = 0;
-  /** The newest sync of the directory, until it has succeeded. */
-  #namesSync: Promise<void> | undefined = undefined;
-  isSyncing = false;
+  readonly syncs: LogSyncs;
   /** Told when files have been deleted: the first frame that is left, and whether one to be kept has gone. */
   onDeleted: ((firstIndex: number, wasToBeKept: boolean) => void) | undefined = undefined;
 
@@ -75,54 +72,14 @@ export class LogFiles {
     this.#directory = directory;
     this.segments = [...segments];
     this.#epochs = epochs;
-  }
-
-  /** Makes all that is written when it is called durable, oldest first, then names. `isBlocking`: syncs files on this thread. */
-  async sync(isBlocking: boolean): Promise<void> {
-    this.isSyncing = true;
-    for (const segment of [...this.segments]) {
-      // A header alone counts: without it recovery would not read on to the segments behind it.
-      const end = segment.writtenEnd;
-      if (!segment.beginSync()) continue;
-      if (isBlocking) segment.file.sync();
-      else await segment.file.syncAsync();
-      segment.syncedEnd = end;
-    }
-    if (this.#hasRemovedNames || this.segments.some((segment) => !segment.isNameDurable)) {
-      this.#hasRemovedNames = false;
-      const named = this.segments.filter((segment) => !segment.isNameDurable);
-      await this.#syncNames();
-      for (const segment of named) segment.isNameDurable = true;
-    }
-    this.isSyncing = false;
-    this.#closeDeleted();
-  }
-
-  /** One runs at a time, and none after a failure: a descriptor does not get an error that was reported before its open. */
-  #syncNames(): Promise<void> {
-    const begin = () => this.#fileSystem.syncDirectoryAsync(this.#directory);
-    const sync = (this.#namesSync?.then(begin) ?? begin()).then(() => {
-      if (this.#namesSync === sync) this.#namesSync = undefined;
-    });
-    this.#namesSync = sync;
-    return sync;
+    this.syncs = new LogSyncs(fileSystem, directory, this.segments);
   }
 
   async markSynced(index: number): Promise<void> {
-    if (index <= this.#markedIndex || this.#namesSync !== undefined) return;
+    if (index <= this.#markedIndex || this.syncs.isSyncingNames) return;
     if (!moveSynced(this.#fileSystem, this.#directory, this.#markedIndex, index)) return;
     this.#markedIndex = index;
-    await this.#syncNames();
-  }
-
-  /** As sync(), on this thread. */
-  syncNow(): void {
-    for (const segment of this.segments) {
-      if (segment.beginSync()) segment.file.sync();
-      segment.syncedEnd = segment.writtenEnd;
-      segment.isNameDurable = true;
-    }
-    this.#fileSystem.syncDirectory(this.#directory);
+    await this.syncs.syncNames();
   }
 
   /** The records of all segments before number `number` are in tables. */
@@ -204,8 +161,8 @@ export class LogFiles {
     const doomed = this.segments.splice(0, count);
     for (const old of doomed) this.#fileSystem.remove(old.file.path);
     this.#deleted.push(...doomed);
-    this.#hasRemovedNames = true;
-    if (!this.isSyncing) this.#closeDeleted();
+    this.syncs.hasRemovedNames = true;
+    this.closeDeleted();
     this.onDeleted?.(firstIndex, wasToBeKept);
   }
 
@@ -223,11 +180,14 @@ export class LogFiles {
     return removed;
   }
 
-  #closeDeleted(): void {
+  /** Called after each sync. Syncs stop overlapping after a deletion, so a moment without one comes. */
+  closeDeleted(): void {
+    if (this.#deleted.length === 0 || this.syncs.isRunning) return;
     for (const segment of this.#deleted.splice(0)) segment.closeFile();
   }
 
   close(): void {
+    this.syncs.close();
     for (const segment of this.segments) segment.closeFile();
   }
 }

@@ -32,7 +32,12 @@ export function markedIndex(names: readonly string[], mark: LogMark): number {
  * Moves the mark SYNCED, which needs no inode, or makes it. Returns false if there is no room: the next start then knows less.
  * REQUIRES: the log is synced and committed up to `to`.
  */
-export function moveSynced(fileSystem: FileSystem, directory: string, from: number, to: number): boolean {
+export function moveSynced(
+  fileSystem: FileSystem,
+  directory: string,
+  from: number,
+  to: number,
+): boolean {
   const pathOf = (index: number) => `${directory}/${logMarkName("SYNCED", index)}`;
   return fitsDisk(() => {
     if (fileSystem.exists(pathOf(from))) fileSystem.rename(pathOf(from), pathOf(to));

@@ -44,7 +44,10 @@ export class LogRoom {
   extend(segment: Segment, end: number): boolean {
     if (end <= segment.allocatedEnd) return true;
     const { segmentBytes } = segment.arena;
-    const ahead = Math.min(AHEAD_BYTES_MAX, Math.max(AHEAD_BYTES_MIN, Math.ceil(end * AHEAD_SHARE)));
+    const ahead = Math.min(
+      AHEAD_BYTES_MAX,
+      Math.max(AHEAD_BYTES_MIN, Math.ceil(end * AHEAD_SHARE)),
+    );
     const wanted = end > segmentBytes ? end + ahead : Math.min(segmentBytes, end + ahead);
     return fitsDisk(() => segment.allocate(wanted)) || this.#note(() => segment.allocate(end));
   }

@@ -277,8 +277,7 @@ export class Log {
     segment.allocatedEnd = bytes;
     writeSegmentHeader(arena, { number, seed: this.#seed, firstIndex: this.openIndex });
     this.#segments.push(segment);
-    this.#active = segment;
-    this.#openFrame();
+    this.resume(segment);
     return segment;
   }
 
@@ -298,8 +297,9 @@ export class Log {
     return `${this.#directory}/${segmentFileName(this.nextSegmentNumber)}`;
   }
 
-  /** Goes on in the last segment that recovery kept. */
+  /** Goes on in the last segment. */
   resume(segment: Segment): void {
+    this.#files.syncs.activate(segment);
     this.#active = segment;
     this.#openFrame();
   }
@@ -473,7 +473,10 @@ export class Log {
   truncateAfter(index: number): readonly Segment[] {
     assert(index >= this.commitIndex, "a truncation of what is committed");
     assert(index < this.openIndex, "a truncation behind the end");
-    assert(!this.#files.isSyncing && this.#frameRecords === 0, "a truncation of a log in use");
+    assert(
+      !this.#files.syncs.isRunning && this.#frameRecords === 0,
+      "a truncation of a log in use",
+    );
     this.write();
     const segments = this.#segments;
     let kept = segments.findLastIndex((segment) => segment.firstIndex <= index);
@@ -495,9 +498,8 @@ export class Log {
     segment.recordCount = records;
     segment.lastIndex = index >= segment.firstIndex ? index : 0;
     segment.end = offset;
-    this.#active = segment;
     this.#goOnAt(position);
-    this.#openFrame();
+    this.resume(segment);
   }
 
   /**
@@ -533,24 +535,29 @@ export class Log {
   }
 
   /**
-   * Makes everything written so far durable; resolves with the index up to which it is. One at a time.
+   * Makes everything written so far durable; resolves with the index up to which it is. REQUIRES: canSync.
    * `isBlocking`: this thread waits for the files itself.
    */
   async sync(isBlocking = false): Promise<number> {
     const target = this.writtenIndex;
     if (target === this.durableIndex) return target;
-    assert(!this.#files.isSyncing, "two syncs at a time");
-    await this.#files.sync(isBlocking);
+    await this.#files.syncs.begin(isBlocking);
+    this.#files.closeDeleted();
     this.syncCount++;
     this.durableIndex = Math.max(this.durableIndex, target);
     this.#files.deleteOld(this.#deletableIndex);
     return target;
   }
 
+  /** Whether a sync may begin beside those that run (log-syncs.ts). */
+  get canSync(): boolean {
+    return this.#files.syncs.canBegin;
+  }
+
   /** As sync(), on this thread; for shutdown and recovery. Leaves no zeros behind the last frame. */
   syncNow(): void {
     this.#active.cutFile();
-    this.#files.syncNow();
+    this.#files.syncs.syncNow();
     this.durableIndex = this.writtenIndex;
   }
 

@@ -219,6 +219,7 @@ export class Segment {
   /** Used bytes. Invariant: syncedEnd <= writtenEnd <= end <= arena size. */
   end = SEGMENT_HEADER_BYTES;
   writtenEnd = 0;
+  /** A sync has begun for the bytes up to here. */
   syncedEnd = 0;
   /** The file has blocks up to here (log-room.ts). */
   allocatedEnd = 0;
@@ -296,6 +297,7 @@ export class Segment {
   beginSync(): boolean {
     const isNeeded = this.#isCut || this.syncedEnd < this.writtenEnd;
     this.#isCut = false;
+    this.syncedEnd = this.writtenEnd;
     return isNeeded && this.isFileOpen;
   }
 

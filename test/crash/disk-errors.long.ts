@@ -252,7 +252,11 @@ describe.skipIf(whyNoMount !== "")(`a full disk${whyNoMount}`, () => {
       const options = { directory: join(folder, "data"), arguments: ["--min-free-disk", "0"] };
       mkdirSync(folder);
       let server = await DkvProcess.start(options);
-      const askAll = (...lines: string[]) => askServer(server.port, lines.map((line) => line.split(" ")));
+      const askAll = (...lines: string[]) =>
+        askServer(
+          server.port,
+          lines.map((line) => line.split(" ")),
+        );
       const ballast = Buffer.alloc(what === "blocks" ? DISK_BYTES : 0);
       const fill = () => {
         for (let i = 0; i < INODES; i++) appendFileSync(join(folder, `${i}`), ballast);

@@ -11,6 +11,7 @@
  * program ends.
  */
 
+import { assert } from "../../src/base/assert.ts";
 import type { File, FileSystem, OpenMode, PathStatus } from "../../src/base/disk/file-system.ts";
 import { DiskError, DiskFullError, StartupError, StoreFault } from "../../src/base/errors.ts";
 import { CrashStates } from "../support/crash-states.ts";
@@ -282,6 +283,7 @@ class MountedFile implements File {
   readonly #cache: TracedFileSystem<undefined>;
   readonly #host: DiskHost;
   readonly #file: TracedFile;
+  #isSyncing = false;
 
   constructor(disk: SimDisk, cache: TracedFileSystem<undefined>, host: DiskHost, file: TracedFile) {
     this.path = file.path;
@@ -371,10 +373,14 @@ class MountedFile implements File {
 
   syncAsync(): Promise<void> {
     if (!this.#mayChange()) return never();
+    // One of them could take the other's error. Syncs of two descriptions end in any order.
+    assert(!this.#isSyncing, "two syncs of one open file description");
+    this.#isSyncing = true;
     const { id } = this.#file;
     const before = this.#cache.changeCount;
     return new Promise((resolve, reject) => {
       this.#host.after(this.#disk.syncMicros() + this.#hangMicros("sync"), "synced", () => {
+        this.#isSyncing = false;
         if (this.#disk.shouldFail("sync")) {
           this.#disk.failSync(id, before);
           return reject(errorOf("sync", this.path));

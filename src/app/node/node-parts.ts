@@ -1,6 +1,5 @@
 /** The parts of which every kind of node is built. main.ts and playground.ts make them. */
 
-import { RESERVE_BYTES } from "../../wal/log-room.ts";
 import { INVARIANTS } from "../../base/assert.ts";
 import type { Clock } from "../../base/clock.ts";
 import type { FileSystem } from "../../base/disk/file-system.ts";
@@ -22,6 +21,7 @@ import type { Server, ServerOptions } from "../../server/server.ts";
 import { readOnlyMemoryBytes } from "../../store/open-read-only.ts";
 import type { SlowCause } from "../../store/store-options.ts";
 import { Boundary } from "../../store/units/boundary.ts";
+import { RESERVE_BYTES } from "../../wal/log-room.ts";
 import { dataLimitOf } from "./data-limit.ts";
 import { type MemoryPlan, sketchBytesOf } from "./memory-plan.ts";
 
@@ -140,7 +140,10 @@ export function storeOptions(parts: NodeParts): CommonStoreOptions {
       ),
     logReserveBytes: RESERVE_BYTES,
     onLogCut: (cutBytes, frame) =>
-      log.warn({ cutBytes, frame }, "the log ended in an incomplete write, which was cut off. Unless the server has crashed or lost power, check the disk"),
+      log.warn(
+        { cutBytes, frame },
+        "the log ended in an incomplete write, which was cut off. Unless the server has crashed or lost power, check the disk",
+      ),
     onRecovering: (done, total) => log.info({ done, total }, "replaying the log"),
   };
 }

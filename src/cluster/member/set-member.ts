@@ -108,6 +108,8 @@ export class SetMember {
   #proposed: ReplicaSetDocument | undefined = undefined;
   /** The newest frame of this node's own that the core has been told of. */
   #toldIndex = 0;
+  /** True if the last message was an acknowledgement: the writer sends frames without waiting for the next one. */
+  #isStreaming = false;
   #lastToken = 0;
   readonly #confirmations = new Map<number, (isConfirmed: boolean) => void>();
   /** Called when another node has acknowledged frames; undefined if there is no listener. */
@@ -419,9 +421,13 @@ export class SetMember {
     this.#leaseUntilMs = Number.NEGATIVE_INFINITY;
     this.#acceptUntilMs = Number.NEGATIVE_INFINITY;
     const actions = this.#member.step(event, this.#options.clock.monotonicMs());
+    let isSyncDue = false;
     for (const action of actions) {
       if (this.#isStopped) return;
+      // The acknowledgement after the sync says the same, and more. If that sync hangs, heartbeats still get theirs.
+      if (isSyncDue && action.type === "send" && action.message.type === "append-ack") continue;
       this.#carryOut(action, frames);
+      if (action.type === "append") isSyncDue = this.#isStreaming && !this.#work.isBusy;
     }
     if (event.type === "message" && event.message.type === "append-ack") this.onProgress?.();
   }
@@ -454,6 +460,7 @@ export class SetMember {
         this.#stepDown(action);
         break;
       case "send":
+        this.#isStreaming = action.message.type === "append-ack";
         peers.send(action.to, action.message, undefined);
         break;
       case "ship":

@@ -266,7 +266,10 @@ export class Manifest {
     const fits = fitsDisk(() => {
       for (const name of [manifestName(this.#id + 1), CURRENT_TEMPORARY])
         files.push(this.#fileSystem.open(`${this.#directory}/${name}`, "create"));
-      files[0]!.allocate?.(0, encodeManifestRecord(snapshotEdit(state)).length + length + AHEAD_BYTES);
+      files[0]!.allocate?.(
+        0,
+        encodeManifestRecord(snapshotEdit(state)).length + length + AHEAD_BYTES,
+      );
     });
     // The files stay for the roll, and a start removes them.
     for (const file of files) file.close();

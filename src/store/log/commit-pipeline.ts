@@ -3,13 +3,13 @@
  *
  *   records of a turn → closeFrame → write → (sync) → committed advances → gated replies leave
  *
- * `committed` is the index of the newest frame that the replicator has committed (replicator.ts). One sync runs at a
- * time, and covers all frames written before it started (group commit). A failed write or sync is fatal: no write is
- * acknowledged after it.
+ * `committed` is the index of the newest frame that the replicator has committed (replicator.ts). A sync covers all frames
+ * written before it started (group commit). With `always` a second one may start beside it (wal/log-syncs.ts). A failed write or
+ * sync is fatal: no write is acknowledged after it.
  *
  * Clients that got their replies from one sync write again at once. If the next sync had already begun for other clients,
  * two groups would take turns, and each would wait for two syncs. So the next sync waits a moment, until as many records
- * have arrived as the last one committed. A single client does not wait: its next record is already there.
+ * have arrived as the last one committed. One or two clients do not wait: each gets a sync of its own.
  *
  * On the ring that wait is a sleep. And if all clients wait for the sync anyway, the event loop runs it itself: handing it
  * to another thread and back takes two wake-ups.
@@ -31,6 +31,8 @@ const STILL_MS = 500;
 const QUIET_TURNS_MAX = 20;
 /** … or after the duration of this many syncs. */
 const GATHER_SYNCS_MAX = 2;
+/** A sync waits for no fewer records. */
+const GATHER_RECORDS_MIN = 3;
 /** A turn of the ring sleeps, and counts as this many. */
 const RING_TURN_WEIGHT = 10;
 /** After a slower sync, the next one runs on another thread. */
@@ -61,8 +63,11 @@ export class CommitPipeline {
   #replicator: Replicator = new StandaloneReplicator((index) => this.commit(index));
   #isReplicated = false;
   #isTurnScheduled = false;
-  #syncing: Promise<void> | undefined = undefined;
+  /** The running syncs, oldest first, and the index that the newest one covers. */
+  readonly #syncs: Promise<void>[] = [];
+  #syncingIndex = 0;
   #failed = false;
+  #hasDiskFailed = false;
   readonly #ticker: Timer;
   /** Closed frames that are not committed, oldest first. */
   readonly #pending: PendingFrame[] = [];
@@ -136,13 +141,13 @@ export class CommitPipeline {
     return needsSync ? Math.min(committed, this.#log.durableIndex) : committed;
   }
 
-  /** The sync in progress. */
+  /** The oldest sync in progress. */
   get syncing(): Promise<void> | undefined {
-    return this.#syncing;
+    return this.#syncs[0];
   }
 
   get isSyncing(): boolean {
-    return this.#syncing !== undefined;
+    return this.#syncs.length > 0;
   }
 
   /** Whether the record at `offset` of segment `number` lies in a committed frame. Hot. */
@@ -219,8 +224,8 @@ export class CommitPipeline {
 
   /** Waits until no sync runs, and runs `action` then. By the time the promise resolves, a flush may have requested another. */
   async settle(action?: () => void): Promise<void> {
-    do await this.#syncing;
-    while (this.#syncing !== undefined);
+    do await this.syncing;
+    while (this.isSyncing);
     action?.();
   }
 
@@ -312,9 +317,16 @@ export class CommitPipeline {
     if (this.#policy === "everysec") this.#startSync();
   }
 
+  get #canSync(): boolean {
+    if (this.#failed) return false;
+    if (!this.isSyncing) return true;
+    if (this.#policy !== "always") return false;
+    return this.#log.writtenIndex > this.#syncingIndex && this.#log.canSync;
+  }
+
   /** Starts a sync when as many records have arrived as the last one committed, or after a short wait. */
   #gather(): void {
-    if (this.#syncing !== undefined || this.#failed) return;
+    if (!this.#canSync) return;
     if (this.#writtenSequence >= this.#gatherSequence) {
       this.#startSync(this.#mayBlock);
     } else if (!this.#isGathering) {
@@ -336,14 +348,15 @@ export class CommitPipeline {
    * Never in a cluster, where the other nodes can commit while this node's disk stalls.
    */
   get #mayBlock(): boolean {
-    if (this.#isReplicated || this.lastSyncDurationMs > BLOCKING_SYNC_MS_MAX) return false;
+    if (this.#isReplicated || this.isSyncing || this.lastSyncDurationMs > BLOCKING_SYNC_MS_MAX)
+      return false;
     const { scheduler, turns } = this.#effects.clock;
     return !scheduler.hasWaiters && turns?.sendCount === this.#sendCount;
   }
 
   readonly #onGatherTurn = (): void => {
     this.#isGathering = false;
-    if (this.#syncing !== undefined || this.#failed) return;
+    if (!this.#canSync) return;
     const weight = this.#effects.clock.turns === undefined ? 1 : RING_TURN_WEIGHT;
     const isQuiet = this.#writtenSequence === this.#gatheredSequence;
     this.#quietTurns = isQuiet ? this.#quietTurns + weight : 0;
@@ -355,7 +368,7 @@ export class CommitPipeline {
   };
 
   #startSync(isBlocking = false): void {
-    if (this.#syncing !== undefined || this.#failed) return;
+    if (!this.#canSync) return;
     if (this.#log.durableIndex === this.#log.writtenIndex) {
       this.#replicator.onDurable(this.#log.writtenIndex);
       return;
@@ -371,31 +384,42 @@ export class CommitPipeline {
     const { turns } = this.#effects.clock;
     if (isBlocking) turns?.flush();
     const sendCount = turns?.sendCount;
-    this.#syncing = this.#log.sync(isBlocking).then(
+    this.#syncingIndex = this.#log.writtenIndex;
+    const sync: Promise<void> = this.#log.sync(isBlocking).then(
       (index) => {
-        this.#syncing = undefined;
-        this.lastSyncMs = this.#effects.clock.monotonicMs();
-        this.lastSyncDurationMs = this.lastSyncMs - startMs;
-        this.onSynced?.(this.lastSyncDurationMs);
-        if (this.#policy !== "always") {
-          this.#effects.onCommitted();
-          return;
-        }
-        const sequence = this.#committedSequence;
-        const { committed } = this;
-        const hasReaders = turns === undefined || turns.sendCount !== sendCount;
-        this.#replicator.onDurable(index);
-        if (this.committed === committed) this.#effects.onCommitted();
-        this.#sendCount = hasReaders ? -1 : turns.sendCount;
-        const answered = this.#committedSequence - sequence;
-        this.#gatherSequence = this.#writtenSequence + answered;
-        if (this.#log.writtenIndex > index) this.#gather();
+        this.#syncs.splice(this.#syncs.indexOf(sync), 1);
+        this.#onSync(index, startMs, sendCount);
       },
       (error: Error) => {
-        this.#syncing = undefined;
+        this.#syncs.splice(this.#syncs.indexOf(sync), 1);
         this.#fail(error);
       },
     );
+    this.#syncs.push(sync);
+  }
+
+  /** Called when frames up to `index` are durable. `sendCount` is from the start of their sync. */
+  #onSync(index: number, startMs: number, sendCount: number | undefined): void {
+    if (this.#hasDiskFailed) return;
+    const { turns } = this.#effects.clock;
+    this.lastSyncMs = this.#effects.clock.monotonicMs();
+    this.lastSyncDurationMs = this.lastSyncMs - startMs;
+    this.onSynced?.(this.lastSyncDurationMs);
+    if (this.#policy !== "always") {
+      this.#effects.onCommitted();
+      return;
+    }
+    const sequence = this.#committedSequence;
+    const { committed } = this;
+    const hasReaders = turns === undefined || turns.sendCount !== sendCount;
+    this.#replicator.onDurable(index);
+    if (this.committed === committed) this.#effects.onCommitted();
+    this.#sendCount = hasReaders ? -1 : turns.sendCount;
+    const answered = this.#committedSequence - sequence;
+    this.#gatherSequence = answered < GATHER_RECORDS_MIN ? 0 : this.#writtenSequence + answered;
+    // Otherwise the replies would wait for the ring's next pass.
+    turns?.flush();
+    if (this.#log.writtenIndex > index) this.#gather();
   }
 
   /** Called by the replicator: frames up to `index` are committed. */
@@ -415,7 +439,8 @@ export class CommitPipeline {
   }
 
   #fail(error: Error): void {
-    this.#failed = true;
+    if (this.#hasDiskFailed) return;
+    this.#failed = this.#hasDiskFailed = true;
     this.#effects.onFatal(error);
   }
 }

@@ -82,6 +82,7 @@ export class Segments {
   #isDiskFull = false;
   /** True if a frozen segment is committed and waits only for a sync to be flushed. */
   #awaitsSync = false;
+  #awaitedIndex = 0;
   #retryCalls = 0;
   /** The most arenas that the pool has had. */
   #countMax: number;
@@ -326,7 +327,8 @@ export class Segments {
    */
   next(isFreeing: boolean): Promise<void> | undefined {
     if (this.roll()) return undefined;
-    if (this.#log!.room.isLacking && this.heldUnit === undefined) return this.#nextWithoutRoom(isFreeing);
+    if (this.#log!.room.isLacking && this.heldUnit === undefined)
+      return this.#nextWithoutRoom(isFreeing);
     // On a full disk no arena becomes free until something is deleted.
     const mayExtend = isFreeing && this.#isDiskFull && this.arenas.extraCount === 0;
     return mayExtend && this.#rollInto(this.extend()) ? undefined : this.#stall();
@@ -555,7 +557,9 @@ export class Segments {
 
   /** Called after the commit index has grown or the log was synced: a flush may have become possible. */
   onCommitted(): void {
-    const isSynced = this.#awaitsSync && !this.#pipeline!.isSyncing;
+    const isSynced =
+      this.#awaitsSync &&
+      (!this.#pipeline!.isSyncing || this.#log!.durableIndex >= this.#awaitedIndex);
     if (this.#waiters.length > 0 || isSynced) this.maybeFlush();
     const { count, segmentBytes } = this.#parts.pool;
     if (this.#isClosing || count * segmentBytes < COUNT_AHEAD_POOL_BYTES) return;
@@ -700,6 +704,7 @@ export class Segments {
   /** Requests the sync that a committed segment still needs before its flush. With `appendfsync no` nothing else does. */
   #syncUpTo(index: number): void {
     const pipeline = this.#pipeline!;
+    this.#awaitedIndex = index;
     this.#awaitsSync = index <= pipeline.committed;
     if (this.#awaitsSync) pipeline.requestSync();
   }

@@ -233,6 +233,18 @@ describe("a replica", () => {
     expect(world.log.done).toEqual(["append to 3", "commit 2"]);
   });
 
+  test("acknowledges a stream of frames after their sync only, and a heartbeat at once", () => {
+    const world = replica();
+    world.append(1, 1);
+    world.append(2, 2);
+    expect(world.lastSent).toMatchObject({ matched: 1 });
+    world.append(3, 2);
+    expect(world.lastSent).toMatchObject({ matched: 2, durable: 0 });
+    world.append(3, 3);
+    world.log.events.onDurable(3);
+    expect(world.lastSent).toMatchObject({ matched: 3, durable: 3 });
+  });
+
   test("lets its log pace the frames only while it claims no epoch", () => {
     const world = replica();
     const appends = spyOn(world.log, "appendFrames");

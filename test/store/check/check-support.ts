@@ -63,7 +63,10 @@ export async function makeSample(target: string, removesAll = false): Promise<Sa
     return {
       directory: target,
       keys,
-      segments: fs.readdirSync(path.join(target, "wal")).filter((name) => name.endsWith(".log")).sort(),
+      segments: fs
+        .readdirSync(path.join(target, "wal"))
+        .filter((name) => name.endsWith(".log"))
+        .sort(),
       tables: tables.filter((name) => name.endsWith(".table")).sort(),
     };
   } finally {
