@@ -20,7 +20,7 @@ const AHEAD_SHARE = 1 / 8;
 const AHEAD_BYTES_MIN = 32 * 1024;
 const AHEAD_BYTES_MAX = 1024 * 1024;
 
-export interface AllocatedFile {
+interface AllocatedFile {
   readonly file: File;
   readonly bytes: number;
 }

@@ -301,7 +301,14 @@ export class Housekeeping {
       freeBytes < minFreeBytes && !(this.eviction.canEvict && freeBytes >= DELETION_ROOM_BYTES);
     this.#isDiskShort = isStuck || lsm.lacksRoom || freeBytes < SHORT_FACTOR * minFreeBytes;
     const refusal = isStuck ? NO_TABLE_ROOM : isFull ? DISK_FULL : undefined;
-    const { room } = this.#parts.log;
+    this.#setRefusals(refusal, isStuck);
+  }
+
+  /** `refusal` is the error for a disk that is short of room for tables. */
+  #setRefusals(refusal: string | undefined, isStuck: boolean): void {
+    const { log, options, segments } = this.#parts;
+    const { room } = log;
+    const { freeBytes } = this;
     const isNearEnd = refusal !== undefined && freeBytes < DELETION_ROOM_BYTES;
     const noRoom = isNearEnd ? NO_RECORD_ROOM : room.isLacking ? NO_LOG_ROOM : undefined;
     this.#hasRecordRoom = noRoom === undefined;
