@@ -5,7 +5,7 @@ import { SystemClock } from "../base/clock.ts";
 import { DiskFileSystem } from "../base/disk/file-system.ts";
 import { LineFile } from "../base/disk/line-file.ts";
 import { LocalSystem } from "../base/process/local-system.ts";
-import { parseZookeeperAddress } from "../cluster/coordination/zookeeper-address.ts";
+import { checkZookeeperAddress } from "../cluster/coordination/zookeeper-address.ts";
 import type { RecoveryEnvironment } from "../tools/cluster/recover-command.ts";
 import type { SetupEnvironment } from "../tools/setup/setup-commands.ts";
 
@@ -31,7 +31,7 @@ export function toolEnvironment({
     clock: new SystemClock(),
     fileSystem: new DiskFileSystem(),
     system: new LocalSystem(),
-    checkZookeeperAddress: parseZookeeperAddress,
+    checkZookeeperAddress,
     stdin: process.stdin,
     stdout: process.stdout,
     stderr: process.stderr,

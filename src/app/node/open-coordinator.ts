@@ -5,7 +5,7 @@ import { StartupError } from "../../base/errors.ts";
 import { createLogger, type Logger } from "../../base/logger.ts";
 import { readAuthorities, readIdentity, TlsError, trustedFor } from "../../base/net/tls-files.ts";
 import type { Coordinator } from "../../cluster/coordination/coordinator.ts";
-import { parseZookeeperAddress } from "../../cluster/coordination/zookeeper-address.ts";
+import { doubtAbout, parseZookeeperAddress } from "../../cluster/coordination/zookeeper-address.ts";
 import {
   ZookeeperCoordinator,
   type ZookeeperCoordinatorOptions,
@@ -25,8 +25,11 @@ export function openCoordinator(
   { clock, logger, random }: Pick<ZookeeperCoordinatorOptions, "clock" | "logger" | "random">,
 ): ZookeeperCoordinator {
   const digest = config.get("zookeeper-auth");
+  const address = parseZookeeperAddress(config.get("zookeeper"));
+  const doubt = doubtAbout(address);
+  if (doubt !== undefined) logger.warn({}, doubt);
   return new ZookeeperCoordinator({
-    address: parseZookeeperAddress(config.get("zookeeper")),
+    address,
     sessionTimeoutMs: config.get("cluster-zookeeper-session-timeout"),
     ...(digest === "" ? {} : { digest }),
     tls: config.get("zookeeper-tls") ? zookeeperTls(config, clock, logger) : undefined,

@@ -4,7 +4,7 @@ import { randomBytes } from "node:crypto";
 import { lookup } from "node:dns/promises";
 import * as fs from "node:fs";
 import { networkInterfaces } from "node:os";
-import { dirname } from "node:path";
+import { basename, dirname, join } from "node:path";
 
 const SECRET_BYTES = 32;
 
@@ -53,25 +53,51 @@ export class LocalSystem {
     fs.mkdirSync(path, { mode: 0o700 });
   }
 
-  removeTree(path: string): void {
-    fs.rmSync(path, { recursive: true });
+  /** Makes a directory for this user alone, which gets its name only after `fill` has returned. Fails if it exists. */
+  createDirectory(path: string, fill: (draft: string) => void): void {
+    publish(path, (draft) => {
+      this.makeDirectory(draft);
+      fill(draft);
+    });
   }
 
   /** Writes and syncs a file for this user, or also for its directory's group. Fails if it exists, and leaves no part of a file. */
   create(path: string, content: string | Buffer, readers: "user" | "group" = "user"): void {
-    const file = fs.openSync(path, "wx", 0o600);
-    try {
-      if (readers === "group") {
-        fs.fchownSync(file, fs.fstatSync(file).uid, fs.statSync(dirname(path)).gid);
-        fs.fchmodSync(file, 0o640);
+    publish(path, (draft) => {
+      const file = fs.openSync(draft, "wx", 0o600);
+      try {
+        if (readers === "group") {
+          fs.fchownSync(file, fs.fstatSync(file).uid, fs.statSync(dirname(path)).gid);
+          fs.fchmodSync(file, 0o640);
+        }
+        fs.writeFileSync(file, content);
+        fs.fsyncSync(file);
+      } finally {
+        fs.closeSync(file);
       }
-      fs.writeFileSync(file, content);
-      fs.fsyncSync(file);
-    } catch (error) {
-      fs.rmSync(path);
-      throw error;
-    } finally {
-      fs.closeSync(file);
-    }
+    });
   }
+}
+
+/** Has `make` write a hidden draft beside `path`, and renames that. Removes the drafts that killed processes have left of it. */
+function publish(path: string, make: (draft: string) => void): void {
+  const folder = dirname(path);
+  const prefix = `.${basename(path)}.dkv-draft-`;
+  for (const name of fs.readdirSync(folder)) {
+    if (name.startsWith(prefix) && !isOtherProcess(name.slice(prefix.length)))
+      fs.rmSync(join(folder, name), { recursive: true });
+  }
+  const draft = join(folder, `${prefix}${process.pid}`);
+  try {
+    make(draft);
+    if (fs.lstatSync(path, { throwIfNoEntry: false }) !== undefined)
+      throw Object.assign(new Error(`EEXIST: ${path} exists`), { syscall: "rename" });
+    fs.renameSync(draft, path);
+  } finally {
+    fs.rmSync(draft, { recursive: true, force: true });
+  }
+}
+
+function isOtherProcess(id: string): boolean {
+  return id !== `${process.pid}` && fs.existsSync(`/proc/${id}`);
 }

@@ -37,6 +37,18 @@ export function parseZookeeperAddress(text: string): ZookeeperAddress {
   return { servers, chroot };
 }
 
+/** Returns a complaint if the path seems to have further servers in it. It is a valid path, which a running cluster may have. */
+export function doubtAbout({ chroot }: ZookeeperAddress): string | undefined {
+  if (!chroot?.includes(",")) return undefined;
+  return `ZooKeeper: all of "${chroot}" is the path, and names no server. For a new cluster, write the path once, after the last server: zk1,zk2/dkv`;
+}
+
+/** Throws StartupError unless the address is fit for a new cluster. */
+export function checkZookeeperAddress(text: string): void {
+  const doubt = doubtAbout(parseZookeeperAddress(text));
+  if (doubt !== undefined) throw new StartupError(doubt);
+}
+
 function parseServer(text: string): ZookeeperServer {
   const match = SERVER.exec(text);
   const host = match?.[1] ?? match?.[2];

@@ -24,14 +24,10 @@ export function initCluster(plan: SetupPlan, system: LocalSystem): void {
     throw new ToolError(`${plan.out} exists, and may have the secrets of a running cluster`, {
       hint: "Name a new folder with --out.",
     });
-  system.makeDirectory(plan.out);
-  try {
-    writeFolders(plan, system);
-    if (plan.tls) writeCertificates(plan, system);
-  } catch (error) {
-    system.removeTree(plan.out);
-    throw error;
-  }
+  system.createDirectory(plan.out, (out) => {
+    writeFolders({ ...plan, out }, system);
+    if (plan.tls) writeCertificates({ ...plan, out }, system);
+  });
 }
 
 function normalizeHost(host: string): string {

@@ -6,7 +6,7 @@ import { basename, join, resolve } from "node:path";
 import type { LocalSystem } from "../../base/process/local-system.ts";
 import { Config } from "../../config/config.ts";
 import { EXIT_FAILED, ToolError } from "../tool-error.ts";
-import { PLACES } from "./machine-files.ts";
+import { isCutShort, PLACES } from "./machine-files.ts";
 
 const ZOOKEEPER_ADVISED = "3.9.4";
 /** All other files are dkv's, also those that the operator has added. */
@@ -86,6 +86,10 @@ function checkFile(path: string, system: LocalSystem): void {
     throw new ToolError(`${path} is not a file`, { hint: "Move it out of the folder." });
   if (NEVER_EMPTY.test(basename(path)) && system.read(path).length === 0)
     throw new ToolError(`${path} is empty`, { hint: "Copy the folder again." });
+  if (isCutShort(basename(path), `${system.read(path)}`))
+    throw new ToolError(`${path} is cut short`, {
+      hint: "Copy the folder again. If you edit a file, keep its last line.",
+    });
 }
 
 /** The services start in the background, so they would report a missing file only in their logs. */

@@ -35,13 +35,30 @@ export interface SetupPlan {
 
 const withPort = (host: string, port: number) => `${isIPv6(host) ? `[${host}]` : host}:${port}`;
 
+/** Operators edit the settings, so no checksum can show that a copy is whole. The first line announces a last one instead. */
+const FIRST_LINE = "# Written by dkv cluster init. Keep the line that marks the end.";
+const LAST_LINE = "# End of the generated settings.";
+
+const framed = (settings: string) => `${FIRST_LINE}\n${settings}${LAST_LINE}\n`;
+
+/** Returns true if the text is only the beginning of a file that `cluster init` writes under this name. */
+export function isCutShort(name: string, text: string): boolean {
+  if (/^(dkv\.conf|secrets\.conf|zoo\.cfg)$/.test(name))
+    return FIRST_LINE.startsWith(text) || (text.includes(FIRST_LINE) && !text.includes(LAST_LINE));
+  if (name === "backup.key") return /^[\da-f]{1,63}$/.test(text);
+  if (!/^(node\.key|(node|ca|zookeeper|zookeeper-ca)\.pem)$/.test(name)) return false;
+  const begun = text.match(/-----BEGIN /g)?.length ?? 0;
+  const ended = text.match(/-----END [A-Z ]+-----/g)?.length ?? 0;
+  return ended < Math.max(begun, name === "zookeeper.pem" ? 2 : 1);
+}
+
 export function dkvConf(plan: SetupPlan, index: number): string {
   const servers = plan.hosts.map((host) => withPort(host, PORTS.zookeeper));
   const backup =
     plan.backupTo === undefined
       ? "# backup-to s3://bucket/dkv"
       : `backup-to ${quoteArgument(plan.backupTo)}`;
-  return `# After a change, on one machine at a time: systemctl restart dkv
+  return framed(`# After a change, on one machine at a time: systemctl restart dkv
 include secrets.conf
 dir ${PLACES.data}
 redis-compatibility 7.4
@@ -62,7 +79,7 @@ zookeeper ${quoteArgument(plan.zookeeper ?? `${servers.join(",")}/dkv`)}
 
 ${backup}
 backup-key-file ${PLACES.settings}/backup.key
-${plan.tls ? tlsDirectives(plan) : ""}`;
+${plan.tls ? tlsDirectives(plan) : ""}`);
 }
 
 function tlsDirectives(plan: SetupPlan): string {
@@ -82,11 +99,11 @@ zookeeper-tls ${plan.zookeeper === undefined ? "yes" : "no"}
 }
 
 export function secretsConf(password: string, makeSecret: () => string): string {
-  return `requirepass ${password}
+  return framed(`requirepass ${password}
 sentinel-password ${password}
 cluster-secret ${makeSecret()}
 zookeeper-auth dkv:${makeSecret()}
-`;
+`);
 }
 
 const ZOOKEEPER_TLS = `secureClientPort=${PORTS.zookeeper}
@@ -105,7 +122,7 @@ export function zooCfg({ hosts, tls }: SetupPlan, own: number): string {
     .with(own, "0.0.0.0")
     .map((host, index) => `server.${index + 1}=${withPort(host, PORTS.quorum)}:${PORTS.election}`);
   // An editor's byte order mark would hide a setting in the first line from ZooKeeper.
-  return `# After a change, on one machine at a time: systemctl restart dkv-zookeeper
+  return framed(`# After a change, on one machine at a time: systemctl restart dkv-zookeeper
 dataDir=${PLACES.zookeeperData}
 # This machine is 0.0.0.0. Its name may resolve to 127.0.1.1 here, and the others would be told to dial that.
 ${servers.join("\n")}
@@ -117,5 +134,5 @@ maxSessionTimeout=40000
 autopurge.purgeInterval=24
 admin.enableServer=false
 ${tls ? ZOOKEEPER_TLS : `clientPort=${PORTS.zookeeper}`}
-`;
+`);
 }

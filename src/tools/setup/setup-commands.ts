@@ -10,7 +10,7 @@ import { PLACES, type SetupPlan } from "./machine-files.ts";
 
 export interface SetupEnvironment extends ToolEnvironment {
   readonly system: LocalSystem;
-  /** Throws StartupError if a node would refuse this value of `zookeeper`. */
+  /** Throws StartupError if this value of `zookeeper` is not fit for a new cluster. */
   checkZookeeperAddress(address: string): void;
 }
 

@@ -8,6 +8,7 @@ import { toolEnvironment } from "../../../src/app/tool-environment.ts";
 import { LocalSystem } from "../../../src/base/process/local-system.ts";
 import { Config } from "../../../src/config/config.ts";
 import { runTool } from "../../../src/tools/run-tool.ts";
+import { isCutShort } from "../../../src/tools/setup/machine-files.ts";
 
 const HOSTS = ["db1.example", "192.0.2.2", "2001:db8::3"];
 const ZOOKEEPER = "/usr/lib/dkv/zookeeper";
@@ -152,6 +153,7 @@ describe("cluster init", () => {
     ["a b c --zones x,y", "three names"],
     [`a b c --zones x,y,${"z".repeat(129)}`, "128 printable"],
     ["a b c --zookeeper zk:port", "expected host:port"],
+    ["a b c --zookeeper zk1/dkv,zk2/dkv", "write the path once"],
     ["a b c --backup-to /mnt/backup", "cannot write a backup"],
     ["a b c --backup-to /var/backups/dkv/../other", "cannot write a backup"],
   ])("refuses %s, and leaves nothing", async (words, problem) => {
@@ -287,6 +289,7 @@ describe("cluster install", () => {
     ["lacks a.pem", () => fs.appendFileSync(ownFile("zoo.cfg"), "a=/etc/dkv-zookeeper/a.pem\n")],
     ["secrets.conf is empty", () => fs.truncateSync(ownFile("secrets.conf"))],
     ["dkv.conf is empty", () => fs.truncateSync(ownFile("dkv.conf"))],
+    ["secrets.conf is cut short", () => fs.truncateSync(ownFile("secrets.conf"), 100)],
     ["copy is not a file", () => fs.mkdirSync(ownFile("copy"))],
     ["other settings: /etc/dkv/secrets.conf", () => machine.put("/etc/dkv/secrets.conf")],
     ["dkv/data has the data of another", () => machine.put("/var/lib/dkv/data/MANIFEST")],
@@ -314,4 +317,35 @@ test("LocalSystem.isOwnHost tells this machine's addresses from others", async (
 test("LocalSystem.create keeps a file that exists", () => {
   expect(() => machine.create(ZOOKEEPER, "later")).toThrow("EEXIST");
   expect(`${machine.read(ZOOKEEPER)}`).toBe("earlier");
+});
+
+test("isCutShort finds a cut at any byte of any file, and accepts settings without the marks", async () => {
+  await init(...HOSTS, ...(HAS_OPENSSL ? ["--tls"] : []));
+  for (const [name, text] of Object.entries(filesOf(ownFile("")))) {
+    let length = 1;
+    while (length <= text.length && isCutShort(name, text.slice(0, length))) length++;
+    expect([name, length]).toEqual([name, text.trimEnd().length]);
+  }
+  expect(isCutShort("dkv.conf", "# After a change\nport 6379\n")).toBe(false);
+});
+
+/** Runs `code` with a LocalSystem in a process that is killed when it calls `die`. */
+function runUntilKilled(code: string): void {
+  const source = join(import.meta.dir, "../../../src/base/process/local-system.ts");
+  const script = `const system = new (require(${JSON.stringify(source)}).LocalSystem)();
+    const die = () => process.kill(process.pid, "SIGKILL"); ${code}`;
+  expect(Bun.spawnSync([process.execPath, "-e", script]).signalCode).toBe("SIGKILL");
+}
+
+test("init and install can be repeated after a kill, and remove its drafts", async () => {
+  runUntilKilled(`system.createDirectory(${JSON.stringify(out)}, die)`);
+  const [draft] = fs.readdirSync(scratch).filter((name) => name.startsWith(".out"));
+  const ofRunning = `.out.dkv-draft-${process.ppid}`;
+  fs.mkdirSync(join(scratch, ofRunning));
+  expect((await init(...HOSTS)).status).toBe(0);
+  expect(fs.readdirSync(scratch).sort()).toEqual([ofRunning, "machine", "out"]);
+
+  machine.put(`/etc/dkv/${draft!.replace("out", "dkv.conf")}`);
+  expect((await install()).status).toBe(0);
+  expect(machine.list("/etc/dkv")).toEqual(["backup.key", "dkv.conf", "secrets.conf"]);
 });
