@@ -198,7 +198,7 @@ async function serve(sources: ConfigSources, config: Config, logger: RootLogger)
     openFilesMax: host.openFilesMax,
   });
   let node: RunningNode | undefined;
-  let hasLeftSet = false;
+  let restarting: "with data" | "without data" | undefined;
   let isEnding = false;
   const stop = async (): Promise<void> => {
     log.info({}, "stopping");
@@ -208,7 +208,7 @@ async function serve(sources: ConfigSources, config: Config, logger: RootLogger)
     // Nothing has been promised to anybody before it is ready.
     await node?.stop();
     http?.stop();
-    if (hasLeftSet) giveUpData(fileSystem, directory);
+    if (restarting === "without data") giveUpData(fileSystem, directory);
     lock.release();
     log.info({}, "stopped");
     if (isEnding) process.exit(0);
@@ -217,10 +217,10 @@ async function serve(sources: ConfigSources, config: Config, logger: RootLogger)
   const requestStop = onStopRequest(clock, () => {
     isEnding = true;
     tellManager("STOPPING=1");
-    if (!hasLeftSet) stop().catch(onFatal);
+    if (restarting === undefined) stop().catch(onFatal);
   });
-  const onLeftSet = (): void => {
-    hasLeftSet = true;
+  const restart = (how: typeof restarting): void => {
+    restarting = how;
     if (!isEnding) stop().catch(onFatal);
   };
   process.on("SIGHUP", () => {
@@ -240,7 +240,7 @@ async function serve(sources: ConfigSources, config: Config, logger: RootLogger)
     variables: process.env,
     random: randomBytes,
     onShutdown: requestStop,
-    restart: { whyNot: () => whyNoReload(sources), withoutData: onLeftSet },
+    restart: { whyNot: () => whyNoReload(sources), begin: restart },
   });
   http?.serve(node.server);
   const ports = { port: node.port, tlsPort: config.get("tls-port") || undefined };

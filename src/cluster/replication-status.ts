@@ -103,7 +103,17 @@ export interface ReplicationStatus {
   readonly takeovers: Takeovers;
 }
 
+export interface Outage {
+  /** Empty while the cluster serves. */
+  readonly causes: readonly string[];
+  readonly clusterId: string;
+  /** The node's directive of that name. */
+  readonly zookeeper: string;
+}
+
 export interface Replication {
+  /** Returns why the cluster does not serve, as this node sees it. */
+  outage?(): Outage | undefined;
   /** Hosts and ports are those for `audience`; by default, for operators. */
   status(audience?: Audience): ReplicationStatus;
   /** Whether clients' writes are taken here. */

@@ -9,6 +9,7 @@
  */
 
 import type { Archiver } from "../../backup/archiver/archiver.ts";
+import type { Timer } from "../../base/clock.ts";
 import { StartupError } from "../../base/errors.ts";
 import type { Logger } from "../../base/logger.ts";
 import type { Coordinator } from "../../cluster/coordination/coordinator.ts";
@@ -16,10 +17,12 @@ import type { CurrentTopology } from "../../cluster/current-topology.ts";
 import { forgetNode } from "../../cluster/formation/forget-node.ts";
 import type { SetShape } from "../../cluster/formation/placement.ts";
 import { ClusterNode } from "../../cluster/node/cluster-node.ts";
+import { logOutages, outageCauses } from "../../cluster/node/outage.ts";
 import { ReplicationView } from "../../cluster/node/replication-view.ts";
 import { SickDiskWatch } from "../../cluster/node/sick-disk.ts";
 import { takeOver } from "../../cluster/node/take-over.ts";
 import { TransportPeers } from "../../cluster/node/transport-peers.ts";
+import { usageOf } from "../../cluster/node/unused-directory.ts";
 import type { ReplicationOptions } from "../../cluster/replication/options.ts";
 import { SocketTransport } from "../../cluster/transport/socket-transport.ts";
 import { WatchedTransport } from "../../cluster/transport/watched-transport.ts";
@@ -63,6 +66,7 @@ const SERVES_STALE =
   "replica-serve-stale-data is yes: a replica that does not hear its writer answers READONLY connections with old data, and client libraries send READONLY unasked. Remove the directive, or add replica-reads confirmed";
 const LEFT =
   "has left its replica set by CLUSTER LEAVE: it removes its data and restarts as a spare";
+const UNFORMED_LOST = "ZooKeeper no longer has this node's cluster, which had not formed";
 /** The log kept for nodes that are behind, as a multiple of the segments in memory. */
 const RETAINED_POOLS = 4;
 /** A writer that stops waits this long for the backup before the handover, and again if no node has taken its role. */
@@ -76,12 +80,15 @@ function copiesOf({ replicationFactor, writeQuorum }: Copies): Copies {
 
 export class ClusteredNode implements RunningNode {
   readonly #parts: NodeParts;
+  readonly #shape: SetShape;
   readonly #log: Logger;
   #node!: ClusterNode;
   #server!: Server;
   #endSigns: (() => void) | undefined = undefined;
   #keeper!: MemoryKeeper;
   #transport!: WatchedTransport;
+  #sockets!: SocketTransport;
+  #outageLog: Timer | undefined = undefined;
   #peers!: TransportPeers;
   #forwarding!: PeerForwarding;
   #servedSets!: ServedSets;
@@ -96,7 +103,8 @@ export class ClusteredNode implements RunningNode {
   #hasCompared = false;
   #isGrowing = false;
 
-  private constructor(parts: NodeParts) {
+  private constructor(parts: NodeParts, shape: SetShape) {
+    this.#shape = shape;
     this.#parts = parts;
     this.#log = parts.logger.child("cluster");
   }
@@ -110,8 +118,9 @@ export class ClusteredNode implements RunningNode {
     settings: NodeSettings,
     coordinator: Coordinator,
   ): Promise<ClusteredNode> {
-    const node = new ClusteredNode(parts);
+    const node = new ClusteredNode(parts, settings.shape);
     await node.#start(settings, coordinator);
+    node.#node.orphan.lost.then(() => node.#restartIfUnformed()).catch(parts.onFatal);
     return node;
   }
 
@@ -137,6 +146,7 @@ export class ClusteredNode implements RunningNode {
     this.#sentinel?.stop();
     this.#keeper.stop();
     this.#endSigns?.();
+    this.#outageLog?.cancel();
     this.#servedSets.stop();
     this.#fullDisk.stop();
     this.#sickDisk.stop();
@@ -280,6 +290,29 @@ export class ClusteredNode implements RunningNode {
       linkTo: (nodeId) => this.#transport.link(nodeId, "forward"),
     });
     this.#arrivals = this.#slotArrivals();
+    this.#outageLog = logOutages(() => this.#outageCauses(), clock, this.#log);
+  }
+
+  #outageCauses(): string[] {
+    const { member, formerSetId, orphan } = this.#node;
+    const lacksQuorum = member?.isServing === true && member.admission === "no-replicas";
+    return outageCauses({
+      topology: this.topology,
+      shape: this.#shape,
+      hasSession: () => orphan.coordinator.session.state === "connected",
+      isServed: (set) => this.#servedSets.isServed(set) && !(lacksQuorum && set.id === formerSetId),
+      linkProblem: (nodeId) => this.#sockets.problemWith(nodeId),
+    });
+  }
+
+  /** A cluster that never formed has nothing to recover. The next start joins the one that ZooKeeper has then (join-cluster.ts). */
+  #restartIfUnformed(): void {
+    const { clock, restart } = this.#parts;
+    const hasSets = this.#node.formerSetId !== "" || this.topology.value.sets.length > 0;
+    if (restart === undefined || hasSets || usageOf(this.#parts) !== "unformed") return;
+    const canRestart = restart.whyNot() === undefined;
+    this.#log.warn({}, `${UNFORMED_LOST}: ${canRestart ? "restarting" : "restart this node"}`);
+    if (canRestart) clock.immediate(() => restart.begin("with data"));
   }
 
   /** Opens the ports for clients. */
@@ -411,6 +444,7 @@ export class ClusteredNode implements RunningNode {
       onFatal,
       random: { bytes: random, fraction: () => this.#fraction() },
     });
+    this.#sockets = sockets;
     this.#transport = new WatchedTransport(sockets, clock);
     const others = { ofSet: [], ofAll: ["forward"] } as const;
     this.#peers = new TransportPeers(this.#transport, clock, logger, others);
@@ -466,7 +500,7 @@ export class ClusteredNode implements RunningNode {
     const problem = await this.#node.leaveSet();
     if (problem !== undefined) return problem;
     this.#log.warn({ set: this.#node.formerSetId }, LEFT);
-    clock.immediate(restart!.withoutData);
+    clock.immediate(() => restart!.begin("without data"));
     return undefined;
   }
 
@@ -482,6 +516,11 @@ export class ClusteredNode implements RunningNode {
       document: () => node.document,
       checkpoints: () => node.checkpoints,
       isSpare: () => node.isSpare,
+      outage: () => ({
+        causes: this.#outageCauses(),
+        clusterId: node.identity.clusterId,
+        zookeeper: this.#parts.config.get("zookeeper"),
+      }),
     });
   }
 

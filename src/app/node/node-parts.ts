@@ -62,12 +62,12 @@ export interface NodeParts {
   random(bytes: number): Uint8Array;
   /** Called when a client sends SHUTDOWN. */
   onShutdown(): void;
-  /** For CLUSTER LEAVE. Undefined if the node has no process of its own. */
+  /** Undefined if the node has no process of its own. */
   readonly restart?: {
     /** Returns the reason why a new start would not get its configuration; undefined if it would. */
     whyNot(): string | undefined;
-    /** Stops the node, and starts it without its data. */
-    withoutData(): void;
+    /** Stops the node, and starts it again. */
+    begin(how: "with data" | "without data"): void;
   };
   /** Called if the process must end without acknowledging anything more. */
   onFatal(error: Error): void;

@@ -9,6 +9,9 @@
  *     exists           │   –    │ yes  │ refuse, unless a start of this directory has created the cluster
  *     exists           │  yes   │      │ the same node as before, if it is of this cluster
  *
+ * A directory that has never had a set or a write is not bound by a mistyped path: it becomes a new node of the cluster that it
+ * is given. Only a spare stays an orphan where no cluster has formed, since spares alone must not replace a lost cluster.
+ *
  * No cluster is created while orphans or a recovery are there. An empty node may have come before them: its cluster counts as
  * missing for an orphan until it has a set.
  *
@@ -58,7 +61,9 @@ import {
   takePlace,
 } from "../formation/restored-set.ts";
 import { type KeptContent, readKept } from "../orphan/kept-documents.ts";
+import { giveUpData } from "./leave-set.ts";
 import { MemberFile, type StartConditions } from "./member-file.ts";
+import { usageOf } from "./unused-directory.ts";
 
 const COPY_FILE = "COPY";
 const RETRY_MS = 200;
@@ -67,6 +72,10 @@ const DIRECTORY_ID_BYTES = 16;
 const SEED_BYTES = 8;
 const AWAITS_RECOVERY =
   "ZooKeeper has no cluster, but nodes of a former one are there: this node waits for `dkv cluster recover`. To make a new cluster, use another path in the directive zookeeper";
+const BEGINS_AGAIN =
+  "this directory has no data, and its former cluster is not at this ZooKeeper path: it joins as a new node, without the users of that cluster";
+const ORPHANED_SPARE =
+  "this node has no replica set and no data: if it is meant for a new cluster, stop it and empty its directory";
 
 export interface JoinOptions {
   readonly coordinator: Coordinator;
@@ -113,6 +122,7 @@ export async function joinCluster(options: JoinOptions): Promise<JoinedCluster> 
   const founder = hasOwnData ? founderOf(options) : undefined;
   const kept = stored && readKept(options, stored.state.clusterId);
   const found = await findCluster(options, { stored, seed, founder, restored });
+  if (stored !== undefined && releaseUnused(options, stored, found)) return joinCluster(options);
   const cluster = found ?? kept?.cluster ?? presumedCluster(options, stored!, seed);
   requireSlotHash(options, cluster);
   if (founder !== undefined) await requireAwaited(options, founder, cluster);
@@ -146,6 +156,20 @@ export async function joinCluster(options: JoinOptions): Promise<JoinedCluster> 
     segmentBytes,
     storeRandom,
   };
+}
+
+/** Empties an unused directory of another cluster. Returns true if it has done so. */
+function releaseUnused(
+  options: JoinOptions,
+  { state }: MemberFile,
+  found: ClusterDocument | undefined,
+): boolean {
+  const usage = found?.id === state.clusterId ? "used" : usageOf(options);
+  if (usage === "used") return false;
+  const isReleased = usage === "unformed" || found !== undefined;
+  options.logger.warn({ cluster: state.clusterId }, isReleased ? BEGINS_AGAIN : ORPHANED_SPARE);
+  if (isReleased) giveUpData(options.fileSystem, options.directory);
+  return isReleased;
 }
 
 /** Makes the cluster's document for an orphan that has kept none. Throws StartupError if the directory has no store yet. */

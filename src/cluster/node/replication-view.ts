@@ -9,6 +9,7 @@ import type { MemberStatus, PeerStatus } from "../replication/member-status.ts";
 import type { ReplicationOptions } from "../replication/options.ts";
 import type {
   CheckpointStatus,
+  Outage,
   ReplicaStatus,
   Replication,
   ReplicationStatus,
@@ -31,6 +32,7 @@ export interface ReplicationViewOptions {
   checkpoints(): CheckpointStatus;
   /** Returns true if the node is known to have no part in a set, and no set waits for it. */
   isSpare(): boolean;
+  outage?(): Outage;
 }
 
 export type WatchedMember = Pick<
@@ -56,6 +58,10 @@ export class ReplicationView implements Replication {
 
   get isEmpty(): boolean {
     return this.#options.member()?.lastIndex === 0;
+  }
+
+  outage(): Outage | undefined {
+    return this.#options.outage?.();
   }
 
   countHolders(index: number): number {

@@ -50,6 +50,8 @@ export interface DialerHost {
 export class PeerDialer implements DialerSlot {
   readonly peer: string;
   readonly purpose: Purpose;
+  /** Why the last attempt failed, with advice; undefined once a link is up. */
+  problem: string | undefined = undefined;
   readonly #host: DialerHost;
   #address: DialedAddress;
   #connection: PeerConnection | undefined;
@@ -118,6 +120,7 @@ export class PeerDialer implements DialerSlot {
   }
 
   onUp(): void {
+    this.problem = undefined;
     this.#upSinceMs = this.#host.clock.monotonicMs();
   }
 

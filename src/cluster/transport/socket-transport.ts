@@ -207,6 +207,15 @@ export class SocketTransport implements Transport, ConnectionHost, DialerHost {
     return this.#dialers.get(keyOf(peer, purpose))?.link;
   }
 
+  /** Returns why the peer cannot be reached, with advice; undefined if no attempt has failed since its links were up. */
+  problemWith(peer: string): string | undefined {
+    const target = this.#peers.get(peer);
+    if (target === undefined) return undefined;
+    const route = routeTo(target, this.#options.tls);
+    if (typeof route === "string") return `${target.host}:${target.port}: ${route}`;
+    return PURPOSES.map((each) => this.#dialers.get(keyOf(peer, each))?.problem).find(Boolean);
+  }
+
   send(
     peer: string,
     purpose: Purpose,
@@ -357,6 +366,7 @@ export class SocketTransport implements Transport, ConnectionHost, DialerHost {
     const { peer, purpose, address } = dialer;
     const remote = `${address.host}:${address.port}`;
     const kind = `outgoing ${peer} ${reason}`;
+    dialer.problem = explainFailure(remote, reason);
     this.#log.warn(
       kind,
       { peer, purpose, remote, reason },
@@ -476,6 +486,16 @@ export class SocketTransport implements Transport, ConnectionHost, DialerHost {
       connection.tick(nowMs);
     }
   }
+}
+
+function explainFailure(remote: string, reason: string): string {
+  if (reason.endsWith(": secret"))
+    return `the node with peer port ${remote} has another cluster-secret. Give all nodes the same one`;
+  const problem = `no connection to peer port ${remote} (${reason})`;
+  return withAdvice(
+    `${problem}. Open that port, and check its node's bind and cluster-announce-ip`,
+    reason,
+  );
 }
 
 function isSameAddress(a: DialedAddress, b: DialedAddress): boolean {

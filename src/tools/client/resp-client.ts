@@ -49,7 +49,7 @@ const MAYBE_DONE = "What was asked may or may not have been done.";
 const MAYBE_TLS = "If the port speaks TLS, add --tls.";
 const CERTIFICATE_HINT =
   "Does the server accept the certificate of --cert and --key? Its log has the reason.";
-const HINTS: ConnectionHints = {
+export const HINTS: ConnectionHints = {
   address: "Is the server running there? Choose another one with --host and --port.",
   password: PASSWORD_HINT,
   tls: (advice) => advice,

@@ -15,6 +15,7 @@ import {
   backupLines,
   headline,
   healingLines,
+  isWell,
   nodesTable,
   pictureJson,
   slotsTable,
@@ -75,14 +76,14 @@ Examples:
 const VIEWS: readonly {
   readonly name: string;
   readonly about: string;
-  show(picture: ClusterPicture, style: Style): string;
+  show(picture: ClusterPicture, style: Style, causes: readonly string[]): string;
 }[] = [
   {
     name: "status",
     about:
-      "Replica sets with their nodes: role, health, lag in frames, keys, load, memory; sets at risk; the backup, if there is one.",
-    show: (picture, style) =>
-      `${headline(picture, style)}\n${healingLines(picture, style)}${backupLines(picture, style)}${riskLines(picture.layout, style)}\n${statusTable(picture, style)}`,
+      "Replica sets with their nodes: role, health, lag in frames, keys, load, memory; the causes of an outage; sets at risk; the backup, if there is one.",
+    show: (picture, style, causes) =>
+      `${[headline(picture, style), ...causes].join("\n")}\n${healingLines(picture, style)}${backupLines(picture, style)}${riskLines(picture.layout, style)}\n${statusTable(picture, style)}`,
   },
   {
     name: "nodes",
@@ -106,8 +107,10 @@ function addViews(cluster: Command, environment: ToolEnvironment, keep: Keep): v
       await withCamera(flags, environment, async (camera) => {
         const picture = await camera.take();
         const { stdout, variables } = environment;
-        const text = show(picture, styleFor(stdout, variables));
-        stdout.write(flags.json ? `${JSON.stringify(pictureJson(picture), null, 2)}\n` : text);
+        const causes = isWell(picture) ? [] : await camera.explain(picture);
+        const text = show(picture, styleFor(stdout, variables), causes);
+        const json = { ...pictureJson(picture), ...(causes.length > 0 && { causes }) };
+        stdout.write(flags.json ? `${JSON.stringify(json, null, 2)}\n` : text);
         keep(picture.isOk ? EXIT_OK : EXIT_FAILED);
       });
     });

@@ -13,10 +13,17 @@ import type { Words } from "../../resp/request-encoder.ts";
 import { askLayout, askMap } from "../client/cluster-map.ts";
 import { addressesOf, type ConnectionFlags, clientOptions } from "../client/connection-options.ts";
 import { infoFields, listOf, mapOf, type ReplyValue, textOf } from "../client/reply-value.ts";
-import { type ClientOptions, RespClient, type ServerAddress } from "../client/resp-client.ts";
+import {
+  type ClientOptions,
+  formatAddress,
+  HINTS,
+  RespClient,
+  type ServerAddress,
+} from "../client/resp-client.ts";
 import { CLIENT_SLOTS_PER_SLOT } from "../client/slot-report.ts";
 import type { ToolEnvironment } from "../environment.ts";
 import { ToolError } from "../tool-error.ts";
+import { gatherCauses } from "./outage-report.ts";
 
 export interface NodePicture extends ServerAddress {
   readonly id: string;
@@ -57,6 +64,9 @@ const NODE_MS = 2000;
 const GUIDE_MS = 5000;
 /** Some commands write many documents. */
 const ASK_MS = 60_000;
+const ADDRESS_HINT = `${HINTS.address} A node opens its port only after it has reached ZooKeeper: read its log.`;
+const SILENT =
+  "does not answer: it is down, its port is closed, or it has not reached ZooKeeper. Read its log";
 const SECTIONS = "server clients memory persistence stats replication keyspace dkv".split(" ");
 
 /** Fields of `id=…,lag_frames=…` lines of INFO dkv. */
@@ -84,7 +94,7 @@ export class ClusterCamera implements ClusterView {
   /** `entries`: the nodes to ask, in this order. */
   constructor(entries: readonly ServerAddress[], options: ClientOptions) {
     this.#entries = entries;
-    this.#options = { connectMs: NODE_MS, ...options };
+    this.#options = { connectMs: NODE_MS, hints: { ...HINTS, address: ADDRESS_HINT }, ...options };
   }
 
   async ask(words: Words): Promise<Buffer> {
@@ -94,6 +104,18 @@ export class ClusterCamera implements ClusterView {
 
   take(): Promise<ClusterPicture> {
     return this.#byAny((client) => this.#takeBy(client));
+  }
+
+  /** Returns the causes of an outage. Without sets it asks all nodes that were named: each may be in a cluster of its own. */
+  async explain(picture: ClusterPicture): Promise<string[]> {
+    if (picture.sets.length > 0) return gatherCauses(allNodes(picture));
+    const asked = this.#entries.map(async (entry) => ({
+      ...entry,
+      info: await this.#infoOf(entry),
+    }));
+    const named = await Promise.all(asked);
+    const silent = named.filter(({ info }) => info.size === 0);
+    return [...gatherCauses(named), ...silent.map((node) => `${formatAddress(node)} ${SILENT}`)];
   }
 
   /** Asks the nodes that were named, one after the other, or when they say nothing any other that is known. */
@@ -162,7 +184,7 @@ export class ClusterCamera implements ClusterView {
   ): Promise<SetPicture> {
     const fields = mapOf(shard);
     const described = (fields.get("nodes") as readonly ReplyValue[]).map(mapOf);
-    const infos = await Promise.all(described.map((node) => this.#infoOf(node)));
+    const infos = await Promise.all(described.map((node) => this.#infoOf(this.#addressOf(node))));
     const writerAt = described.findIndex((node) => node.get("role") === "master");
     const known = new Map(
       replicaFields(infos[writerAt] ?? new Map()).map((each) => [each.get("id")!, each]),
@@ -200,9 +222,9 @@ export class ClusterCamera implements ClusterView {
   }
 
   /** Empty when the node does not answer in time. */
-  async #infoOf(node: ReadonlyMap<string, ReplyValue>): Promise<ReadonlyMap<string, string>> {
+  async #infoOf(address: ServerAddress): Promise<ReadonlyMap<string, string>> {
     try {
-      const client = await this.clientOf(this.#addressOf(node));
+      const client = await this.clientOf(address);
       return infoFields(textOf(await client.request(["INFO", ...SECTIONS], NODE_MS)));
     } catch (error) {
       if (error instanceof ToolError) return new Map();

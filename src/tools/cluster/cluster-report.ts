@@ -122,6 +122,11 @@ export function healingLines({ sets }: ClusterPicture, style: Style): string {
   return lines.join("");
 }
 
+/** Returns true if the headline says "ok". */
+export function isWell({ isOk, sets }: ClusterPicture): boolean {
+  return isOk && !sets.some(healingOf);
+}
+
 /** Whether all slots are served and all sets have their members, in one line. */
 export function headline(picture: ClusterPicture, style: Style): string {
   const { sets, slotsServed, epoch, isOk } = picture;

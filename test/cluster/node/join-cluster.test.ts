@@ -1,6 +1,7 @@
 /** Which directory may take part in which cluster, and as which node. */
 
 import { describe, expect, test } from "bun:test";
+import { writeSmallFile } from "../../../src/base/disk/whole-files.ts";
 import { StartupError } from "../../../src/base/errors.ts";
 import type { SlotHash } from "../../../src/base/slots/slot.ts";
 import {
@@ -12,6 +13,7 @@ import { CLUSTER_PATH, setPath } from "../../../src/cluster/coordination/paths.t
 import { setIdOf } from "../../../src/cluster/formation/retired-set.ts";
 import { joinCluster, markAsCopy } from "../../../src/cluster/node/join-cluster.ts";
 import { MEMBER_FILE } from "../../../src/cluster/node/member-file.ts";
+import { KeptDocuments } from "../../../src/cluster/orphan/kept-documents.ts";
 import { openIdentity } from "../../../src/store/directory/identity.ts";
 import { MemoryFileSystem } from "../../support/memory-file-system.ts";
 import { CoordinatedWorld } from "./coordinated-world.ts";
@@ -263,7 +265,7 @@ test("a directory of one cluster does not join another, nor make one", () => {
   const other = new CoordinatedWorld(SEED + 1);
   const empty = new CoordinatedWorld(SEED + 2);
   const fileSystem = new MemoryFileSystem();
-  world.settled(join(world, fileSystem));
+  world.settled(world.settled(join(world, fileSystem)).file.enter("5".repeat(40)));
   other.settled(join(other, new MemoryFileSystem()));
   expect(() => other.settled(join(other, fileSystem))).toThrow("belongs to cluster");
   expect(() => empty.settled(join(empty, fileSystem))).toThrow("is it the right one");
@@ -306,4 +308,55 @@ test("what cannot be reached now is waited for", () => {
   expect(isJoined).toBe(false);
   coordinator.resume();
   world.until("joined", () => isJoined);
+});
+
+describe("a directory that has had no set", () => {
+  function mistaken(setsFormed = 0) {
+    const [wrong, right] = [new CoordinatedWorld(SEED), new CoordinatedWorld(SEED + 1)];
+    const fileSystem = new MemoryFileSystem();
+    const { file, storeRandom } = wrong.settled(join(wrong, fileSystem));
+    openIdentity(fileSystem, DIRECTORY, storeRandom);
+    const { clock, logger } = wrong;
+    const place = { fileSystem, directory: DIRECTORY, clock, logger };
+    const kept = new KeptDocuments({ ...place, setId: () => "", onFatal: reportError }, undefined);
+    void kept.note(CLUSTER_PATH, clusterDocument.encode({ ...clusterIn(wrong), setsFormed }), 0);
+    wrong.settled(kept.close());
+    return { wrong, right, fileSystem, file };
+  }
+
+  test.each([true, false])("joins the cluster that it is given; that exists: %p", (exists) => {
+    const { right, fileSystem } = mistaken();
+    if (exists) right.settled(join(right, new MemoryFileSystem()));
+    expect(right.settled(join(right, fileSystem)).clusterId).toBe(clusterIn(right).id);
+    expect(fileSystem.exists(`${DIRECTORY}/IDENTITY`)).toBe(false);
+  });
+
+  test.each([
+    ["wal", "1.log"],
+    ["tables", "1.table"],
+  ])("stays as it is with data in %s", (folder, name) => {
+    const { right, fileSystem } = mistaken();
+    const path = `${DIRECTORY}/${folder}/${name}`;
+    writeSmallFile(fileSystem, path, "x".repeat(100), "synced");
+    expect(right.settled(join(right, fileSystem)).isLost).toBe(true);
+    expect(fileSystem.exists(path)).toBe(true);
+  });
+
+  test("waits for a recovery if it was a spare, but joins a cluster that has formed", () => {
+    const { right, fileSystem } = mistaken(1);
+    expect(right.settled(join(right, fileSystem)).isLost).toBe(true);
+    right.settled(join(right, new MemoryFileSystem()));
+    expect(right.settled(join(right, fileSystem)).isLost).toBe(true);
+    const formed = clusterDocument.encode({ ...clusterIn(right), setsFormed: 1 });
+    const coordinator = right.connect();
+    right.until("connected", () => coordinator.session.state === "connected");
+    right.settled(coordinator.write(CLUSTER_PATH, formed, 0));
+    expect(right.settled(join(right, fileSystem)).clusterId).toBe(clusterIn(right).id);
+  });
+
+  test("keeps its promise to a recovery", () => {
+    const { wrong, right, fileSystem, file } = mistaken();
+    wrong.settled(file.persist({ epoch: 7, leaseMs: 0 }));
+    expect(right.settled(join(right, fileSystem)).file.state.promise.epoch).toBe(7);
+  });
 });

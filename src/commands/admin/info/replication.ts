@@ -202,6 +202,18 @@ function standingFields(cluster: ClusterContext): InfoField[] {
     ["cluster_handovers", status.takeovers.handovers],
     ["cluster_failovers", status.takeovers.failovers],
     ...placeFields(cluster),
+    ...outageFields(cluster),
+  ];
+}
+
+function outageFields({ replication }: ClusterContext): InfoField[] {
+  const outage = replication.outage?.();
+  if (outage === undefined || outage.causes.length === 0) return [];
+  const oneLine = (text: string) => text.replace(/\s+/g, " ");
+  return [
+    ["cluster_outage_cluster_id", outage.clusterId],
+    ["cluster_outage_zookeeper", oneLine(outage.zookeeper)],
+    ...outage.causes.map((cause, at): InfoField => [`cluster_outage_cause${at}`, oneLine(cause)]),
   ];
 }
 
