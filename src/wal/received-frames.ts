@@ -127,7 +127,7 @@ function poisonOf(
   if (malformed === undefined) return undefined;
   return (
     `another node has sent it malformed (${malformed.message}). This node has not logged it. ` +
-    "Stop the nodes of this replica set, upgrade them, run 'dkv repair <dir>' for each, and start them: docs/upgrading.md"
+    "Stop the nodes of this replica set, upgrade them, run 'dkv repair <dir>' for each, and start them: docs/recovery.md"
   );
 }
 

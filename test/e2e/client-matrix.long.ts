@@ -1,6 +1,6 @@
 /**
  * Client libraries × cluster-redirect × what they do, against two replica sets of three real processes. What is expected
- * is the tables of docs/clients.md: a cell with a number fails with the words that the note of that number begins with.
+ * is the tables of docs/internals/client-matrix.md: a cell with a number fails with the words that the note of that number begins with.
  *
  * DKV_CLIENTS=all also kills a writer under the load of all clients in every mode; else only with auto.
  */
@@ -28,7 +28,7 @@ const FAILOVER = "failover";
 const FAILOVER_MODES = process.env["DKV_CLIENTS"] === "all" ? MODES : (["auto"] as const);
 const GOES_ON = 10;
 const GOES_ON_MS_MAX = 20_000;
-const DOCS = join(dirname(dirname(import.meta.dirname)), "docs", "clients.md");
+const DOCS = join(dirname(dirname(import.meta.dirname)), "docs/internals/client-matrix.md");
 
 setDefaultTimeout(180_000);
 
@@ -37,7 +37,7 @@ type Table = Map<string, Map<string, string>>;
 
 /** The rows below the heading of `mode`, the table's head first. */
 function readRows(page: string, mode: Mode): string[][] {
-  const section = page.split(/^### /m).find((each) => each.startsWith(`\`${mode}\``))!;
+  const section = page.split(/^## /m).find((each) => each.startsWith(`\`${mode}\``))!;
   return section
     .split("\n")
     .filter((line) => line.startsWith("| ") && !line.startsWith("| ---"))
