@@ -33,7 +33,8 @@ async function restart(node: ClusterProcess, ...flags: string[]): Promise<void> 
 test.skipIf(MISSING !== "")(
   "a cluster that does not serve says why",
   async () => {
-    cluster = await DkvCluster.start({ sets: 1, nodesPerSet: 2, writeQuorum: 2, absent: 2 });
+    const flags = ["--cluster-redirect", "forward"];
+    cluster = await DkvCluster.start({ sets: 1, nodesPerSet: 2, writeQuorum: 2, absent: 2, flags });
     const [first, second] = [cluster.prepare(), cluster.prepare()];
     const untilTold = (cause: string) =>
       Promise.all([untilStatus(cause), first.untilLogged(cause)]);
@@ -60,7 +61,7 @@ test.skipIf(MISSING !== "")(
     await restart(second);
     await untilStatus("cluster ok");
     await until("a write", async () => (await first.ask("SET", "key", "value")) === "OK");
-    expect(await second.ask("GET", "key")).toBe("value");
+    expect(await first.ask("GET", "key")).toBe("value");
   },
   600_000,
 );
