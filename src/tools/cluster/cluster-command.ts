@@ -83,7 +83,7 @@ const VIEWS: readonly {
     about:
       "Replica sets with their nodes: role, health, lag in frames, keys, load, memory; the causes of an outage; sets at risk; the backup, if there is one.",
     show: (picture, style, causes) =>
-      `${[headline(picture, style), ...causes].join("\n")}\n${healingLines(picture, style)}${backupLines(picture, style)}${riskLines(picture.layout, style)}\n${statusTable(picture, style)}`,
+      `${headline(picture, style)}\n${healingLines(picture, style)}${backupLines(picture, style)}${riskLines(picture.layout, style)}\n${statusTable(picture, style)}${causes.map((cause) => `\n${cause}\n`).join("")}`,
   },
   {
     name: "nodes",

@@ -74,11 +74,17 @@ export class EnsembleLosses {
     }
   }
 
-  /** The cluster has had a claim, and no machine starts with an empty directory: that one would found another cluster. */
+  /** The cluster has had a claim, and no machine starts with an empty or unused directory: that one would found another cluster. */
   get #mayLose(): boolean {
     const { sets, processes, joined } = this.#options.nodes;
     const hasJoined = processes.every(({ name, isGone }) => isGone || joined.has(name));
-    return hasJoined && sets.some(({ epoch }) => epoch > 0);
+    const hasUnformed = processes.some(({ disk, isGone }) => {
+      const kept = [...disk.image()].find(([path]) => path.endsWith("/DOCUMENTS"))?.[1];
+      const member = [...disk.image()].find(([path]) => path.endsWith("/MEMBER"))?.[1];
+      const text = `${Buffer.from(kept ?? [])}${Buffer.from(member ?? [])}`;
+      return !isGone && text.includes('"setsFormed":0') && text.includes('"setId":""');
+    });
+    return hasJoined && !hasUnformed && sets.some(({ epoch }) => epoch > 0);
   }
 
   get #moments() {
