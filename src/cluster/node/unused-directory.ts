@@ -35,6 +35,6 @@ function hasData({ fileSystem, directory }: Place): boolean {
     readSmallFile(fileSystem, path, HEAD_BYTES).subarray(SEGMENT_HEADER_BYTES).some(Boolean);
   return (
     filesIn(`${directory}/tables`).some((path) => path.endsWith(".table")) ||
-    filesIn(`${directory}/wal`).some(hasFrames)
+    filesIn(`${directory}/wal`).some((path) => path.endsWith(".log") && hasFrames(path))
   );
 }
