@@ -41,7 +41,7 @@ import { SlotData } from "./slots/slot-data.ts";
 import type { StoreParts } from "./store-parts.ts";
 import { StoreStatistics } from "./store-statistics.ts";
 import { BloomFilter } from "./types/bloom/bloom-filter.ts";
-import { WRONG_TYPE } from "./types/collections/collection.ts";
+import { wrongTypeOf } from "./types/collections/collection.ts";
 import { Collections } from "./types/collections/collections.ts";
 import { PagesAhead } from "./types/collections/pages-ahead.ts";
 import { contentOf } from "./types/collections/root.ts";
@@ -477,7 +477,7 @@ export class Store {
   /** As findAny(), but throws WRONG_TYPE if the key is not a string. Hot. */
   find(): boolean {
     if (!this.findAny()) return false;
-    if (this.found.type >= RecordType.PACKED) throw WRONG_TYPE;
+    if (this.found.type >= RecordType.PACKED) throw wrongTypeOf(this.found);
     return true;
   }
 

@@ -1,4 +1,5 @@
 /** Restores of one backup, which a server in this process has made under a random load. DKV_MODEL_SEED is the seed; DKV_MODEL_RUNS counts the random moments. */
+
 import { beforeAll, describe, expect, test } from "bun:test";
 import { backupSources } from "../../src/app/backup/backup-sources.ts";
 import { BaseUpload } from "../../src/backup/repository/base-upload.ts";
@@ -20,6 +21,7 @@ import { modelRuns } from "../model/subject.ts";
 import { SimRandom } from "../sim/random.ts";
 import { CrashStates } from "../support/crash-states.ts";
 import type { HeldObject } from "../support/memory-objects.ts";
+import { PatchCounts } from "../support/patch-counts.ts";
 import type { DiskImage } from "../support/traced-file-system.ts";
 import { MadeUpLine, newRepository } from "./archive-fixture.ts";
 import { diskOf, inspect, type Moment, RestoreScene, SEED, SET } from "./restore-scene.ts";
@@ -86,6 +88,25 @@ beforeAll(async () => {
   await scene.takeBase();
   await steps(1);
   await scene.stop();
+});
+
+test("a restore repeats the edits of strings and expiries", async () => {
+  const own = await new RestoreScene().start();
+  own.archiver.keepLayout({ mode: "server", sets: [] });
+  const step = (...lines: string[]) => own.step(lines.map((line) => line.split(" ")));
+  await step(`MSET short ${"s".repeat(9000)} long ${"l".repeat(50_000)}`);
+  await own.takeBase();
+  const { ms, contents } = await step(
+    "APPEND short !",
+    "EXPIRE short 9000",
+    "SETBIT long 300000 1",
+  );
+  await own.stop();
+  using counts = new PatchCounts();
+  const disk = diskOf();
+  await own.restore({}, disk);
+  expect(await inspect(disk, ms)).toEqual({ findings: [], contents });
+  expect(counts.replayedEdits).toBeGreaterThanOrEqual(3);
 });
 
 /** Runs `action` with the repository as it was earlier. */

@@ -1,5 +1,5 @@
 /**
- * Held units, wide units, long members and ranges, JSON documents, Bloom filters, time series and search during a campaign.
+ * Held units, wide units, edits of strings, long members and ranges, JSON documents, Bloom filters, time series and search during a campaign.
  * Each ledger is a few keys of one slot, with a writer and two readers.
  *
  *     a write   raises the ledger's generation, stamps all its keys with that, and adds a receipt; slowly, widely or in parts
@@ -50,6 +50,8 @@ const NAMES = [
   "filter",
   "series",
   "sums",
+  "bits",
+  "session",
 ];
 /** More than a command has without running in parts. */
 const MANY = Array.from({ length: 8200 }, (_, at) => `${at % 10}`);
@@ -117,6 +119,9 @@ const WRITE = `${PRELUDE}
   linger()
   redis.call('rpush', KEYS[2], ARGV[3])
   redis.call('set', KEYS[5], n)
+  redis.call('setbit', KEYS[11], n * 100003 % 800000, 1)
+  redis.call('setrange', KEYS[12], 5000, n)
+  redis.call('expireat', KEYS[12], 4000000000 + n)
   return n`;
 
 const READ = `${PRELUDE}
@@ -124,6 +129,11 @@ const READ = `${PRELUDE}
   linger()
   local members = redis.call('zrange', KEYS[4], 0, -1)
   local stamps = {redis.call('llen', KEYS[2]), redis.call('get', KEYS[3]) or 0, redis.call('get', KEYS[5]) or 0}
+  if n > 0 then
+    stamps[4] = redis.call('bitcount', KEYS[11])
+    stamps[5] = tonumber(redis.call('getrange', KEYS[12], 5000, -1)) or 0
+    stamps[6] = redis.call('ttl', KEYS[12]) > 0 and n or 0
+  end
   for i, stamp in ipairs(stamps) do
     if tonumber(stamp) ~= n then return 'stamp ' .. i .. ' is ' .. tonumber(stamp) .. ' in generation ' .. n end
   end

@@ -3,6 +3,7 @@
  * DKV_CRASH_STATES sets how many states are checked; campaign.ts checks many more.
  */
 import { expect, test } from "bun:test";
+import { PatchCounts } from "../support/patch-counts.ts";
 import { runCrashStates } from "./crash-run.ts";
 import { StoreSession } from "./store-session.ts";
 
@@ -16,6 +17,7 @@ const TIMEOUT_MS = 600_000;
 test(
   "Store opens on every disk that a crash may leave",
   async () => {
+    using counts = new PatchCounts();
     let checked = 0;
     const { wideUnits, heldUnits } = StoreSession;
     const each = Math.ceil(STATES / SEEDS);
@@ -27,6 +29,7 @@ test(
       });
     }
     expect(checked).toBeGreaterThanOrEqual(STATES);
+    expect(counts.replayedEdits).toBeGreaterThan(0);
     expect(StoreSession.wideUnits).toBeGreaterThan(wideUnits);
     expect(StoreSession.heldUnits).toBeGreaterThan(heldUnits);
   },

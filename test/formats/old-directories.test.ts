@@ -312,7 +312,7 @@ test("the rules of a directory of format 8 continue, and it has format 9 only on
   expect(await runDkv(["check", server.directory])).toMatchObject({ exitCode: 0 });
 }, 120_000);
 
-test("a directory of format 9 opens whole", async () => {
+test("a directory of format 9 opens whole, and has format 10 once a string is edited", async () => {
   const server = await startOn("format-9.tar.gz");
   const client = new Redis(server.port, { protocol: 2 });
   expect(await client.call("TS.GET", "s")).toEqual([1, "NaN"]);
@@ -322,6 +322,10 @@ test("a directory of format 9 opens whole", async () => {
   ]);
   expect(await client.pexpiretime("short")).toBe(4_102_444_800_000);
   expect(formatOf(server)).toBe(9);
+  expect([await client.append("short", "c"), await client.setbit("long", 9000, 1)]).toEqual([
+    10_001, 0,
+  ]);
+  expect(formatOf(server)).toBe(10);
   client.disconnect();
   expect(await server.terminate()).toBe(0);
   expect(await runDkv(["check", server.directory])).toMatchObject({ exitCode: 0 });

@@ -20,6 +20,7 @@ import { openIndexes } from "../../src/search/index/indexes.ts";
 import type { Store } from "../../src/store/store.ts";
 import { PREPARING, UnitWork } from "../../src/store/units/interrupt.ts";
 import { MemoryFileSystem } from "../support/memory-file-system.ts";
+import { PatchCounts } from "../support/patch-counts.ts";
 import { SimulatedClock } from "../support/simulated-clock.ts";
 import { openStore, partsOf } from "../support/store-parts.ts";
 import { type Action, KIB, MIB, type Shape, type Step, shape, step } from "./random-store.ts";
@@ -410,6 +411,7 @@ function turn(): Promise<void> {
 test(
   "Store does what a Map does, through flushes, merges, waits and restarts",
   async () => {
+    using counts = new PatchCounts();
     const steps = fc.array(step, { minLength: 1, maxLength: 80, size: "max" });
     await fc.assert(
       fc.asyncProperty(shape, steps, async (kind, all) => {
@@ -433,6 +435,7 @@ test(
         ...(SEED === undefined ? {} : { seed: Number(SEED) }),
       },
     );
+    expect(counts.edits).toBeGreaterThan(0);
     console.log(`store model: ${RUNS} stores, ${units} units, ${restarts} restarts`);
   },
   TIMEOUT_MS,

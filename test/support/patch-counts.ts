@@ -1,5 +1,6 @@
 /** Counts what the stores of this process do with patches and images, so that a test can show that its workload gets there. */
 import { Lsm } from "../../src/lsm/lsm.ts";
+import { ImageEditor } from "../../src/lsm/memtable/image-editor.ts";
 import { Images } from "../../src/lsm/memtable/images.ts";
 import { PatchReplay } from "../../src/store/log/patch-replay.ts";
 import { Records } from "../../src/store/records/records.ts";
@@ -7,6 +8,9 @@ import { Records } from "../../src/store/records/records.ts";
 export class PatchCounts implements Disposable {
   written = 0;
   replayed = 0;
+  /** Edits of strings and expiries that a writer has made, and that were replayed. */
+  edits = 0;
+  replayedEdits = 0;
   basesInTables = 0;
   /** How often a replay has waited for a slow disk. */
   loads = 0;
@@ -28,6 +32,11 @@ export class PatchCounts implements Disposable {
     });
     this.#wrap(PatchReplay.prototype, "load", (call) => {
       this.loads++;
+      return call();
+    });
+    this.#wrap(ImageEditor.prototype, "apply", (call) => {
+      if (isReplaying) this.replayedEdits++;
+      else this.edits++;
       return call();
     });
     this.#wrap(Lsm.prototype, "find", (call) => {

@@ -62,6 +62,8 @@ export const CATALOG_CHANGES_FORMAT = 7;
 export const SERIES_FORMAT = 8;
 /** Samples that are NaN, and rules that count them, need this format: an older node would compute other results. */
 export const NAN_FORMAT = 9;
+/** Patches with an edit (byte-edit.ts) need this format. */
+export const EDIT_FORMAT = 10;
 
 /** Returns the latest format that `version` of dkv reads. A text that is no version reads the first format only. */
 export function formatOfVersion(version: string, formats = FORMATS): number {

@@ -1,6 +1,7 @@
 /**
  * The value of a PATCH record (record.ts): what one command has changed in records of one key. It stands for these records, written
- * whole with the sequence of the patch. So it changes no type, no expiry and no number of keys, and no table holds one.
+ * whole with the sequence of the patch. So it changes no type and no number of keys, and no table holds one. A patch with the flag
+ * EXPIRES or PERSISTS has an edit of the key's own record, and gives that the expiry of its header, or none.
  *
  *     value    entry …
  *     entry    target     varint   0: the key's own record. Else 1 + (number of the part, its two highest bits moved to the low end)
@@ -10,6 +11,7 @@
  *
  *     in any value   WORD      offset, 4 bytes
  *                    BYTE      offset, 1 byte
+ *                    EDIT      see byte-edit.ts
  *     in no page     SPLICE    offset, bytes removed, size, bytes
  *     in a page      INSERT    index, highest byte of the name's hash, size, body
  *                    REWRITE   index, size, body
@@ -36,6 +38,7 @@ export const PatchOp = {
   ENCODING: 7,
   COMPACT: 8,
   BYTE: 9,
+  EDIT: 10,
 } as const;
 
 /** Longer keys are always written whole. So each record that a patch makes fits an arena of images. */

@@ -51,10 +51,10 @@ export const isWellFormed = (
   subKeyBytes: number,
   valueBytes: number,
 ): boolean => {
-  if ((flags & ~KNOWN_FLAGS) !== 0) return false;
+  if ((flags & ~KNOWN_FLAGS) !== 0 && type !== RecordType.PATCH) return false;
   if (type === RecordType.VALUE) return subKeyBytes === 0 && valueBytes <= CHUNK_BYTES;
   if (keyBytes + valueBytes > KEY_AND_VALUE_BYTES_MAX) return false;
-  if (type === RecordType.PATCH) return flags === 0 && isPatch(keyBytes, subKeyBytes, valueBytes);
+  if (type === RecordType.PATCH) return isPatch(flags, keyBytes, subKeyBytes, valueBytes);
   if (subKeyBytes !== 0) {
     if (flags !== 0) return false;
     if (type === RecordType.SLOT_MOVES) return subKeyBytes === SLOT_MOVES_SUB_KEY.length;
@@ -69,9 +69,15 @@ export const isWellFormed = (
   return type === RecordType.RANGE_DELETION && keyBytes === 0 && valueBytes === RANGE_VALUE_BYTES;
 };
 
-const isPatch = (keyBytes: number, subKeyBytes: number, valueBytes: number): boolean =>
+const isPatch = (
+  flags: number,
+  keyBytes: number,
+  subKeyBytes: number,
+  valueBytes: number,
+): boolean =>
   keyBytes <= PATCH_KEY_BYTES_MAX &&
-  (subKeyBytes === 0 || subKeyBytes === VERSION_BYTES) &&
+  (flags === 0 || flags === RecordFlag.EXPIRES || flags === RecordFlag.PERSISTS) &&
+  (subKeyBytes === 0 || (subKeyBytes === VERSION_BYTES && flags === 0)) &&
   valueBytes > 0;
 
 /** Whether a range deletion may have the slots [startSlot, endSlot). */

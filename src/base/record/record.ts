@@ -22,7 +22,7 @@
  * A collection is one PACKED record, whose value is a page (store/types/collections/page.ts), or a PAGED record (store/types/collections/root.ts)
  * beside CHUNK records, which are its pages: it hides all other versions below its sequence.
  * The value of a RANGE_DELETION is (first slot u16, end slot u16): it hides all lower sequences in [first, end).
- * A PATCH changes records of a collection (patch.ts). Its sub-key is the version of their parts, or empty. It is in logs only.
+ * A PATCH changes records of one key (patch.ts). Its sub-key is the version of their parts, or empty. It is in logs only.
  * SLOT_MOVES is the state of all slots that are on the move (slot-moves-record.ts): key "", sub-key SLOT_MOVES_SUB_KEY,
  * so that logs, tables and checkpoints keep it as they keep everything, and no lookup of a client meets it.
  */
@@ -47,6 +47,8 @@ export const RecordFlag = {
   EXPIRES: 1,
   /** A TOMBSTONE that removes a key because its time had come (for statistics and notifications). */
   EXPIRED: 2,
+  /** A PATCH that removes the expiry of its key. */
+  PERSISTS: 4,
 } as const;
 
 export const RECORD_HEADER_BYTES = 16;
@@ -58,6 +60,8 @@ export const KEY_BYTES_MAX = 0xffff;
 export const STREAM_NAME_BYTES_MAX = 2048;
 /** Values longer than this are stored as CHUNK records of this size (the last one shorter). */
 export const CHUNK_BYTES = 32 * 1024;
+/** A chunk of this length stands for one that a patch could not be applied to. An empty one would read as zeros. */
+export const LOST_CHUNK_BYTES = CHUNK_BYTES + 1;
 /** Of a large value's version, in the sub-keys of its chunks and in its CHUNKED record. */
 export const VERSION_BYTES = 6;
 export const CHUNK_SUB_KEY_BYTES = 10;

@@ -32,17 +32,16 @@ const currentValue = ({ store }: CommandContext): HyperLogLog | undefined => {
   return value;
 };
 
-const save = ({ store }: CommandContext, { bytes }: HyperLogLog, expiry: number): void => {
-  store.strings.put(bytes, 0, bytes.length, expiry);
+const save = ({ store }: CommandContext, { bytes }: HyperLogLog): void => {
+  if (store.find()) store.strings.replace(bytes);
+  else store.strings.put(bytes, 0, bytes.length, 0);
 };
 
 const pfadd = (context: CommandContext): void => {
   if (!selectCollection(context, 1)) return;
-  const { store, request, reply } = context;
+  const { request, reply } = context;
   const old = currentValue(context);
-  const expiry = old === undefined ? 0 : store.found.expiry;
   const value = old ?? HyperLogLog.empty(SPARSE_BYTES_MAX);
-  const oldLength = old?.bytes.length;
   let isChanged = old === undefined;
   for (let index = 2; index < request.count; index++) {
     const { bytes, starts, ends } = request;
@@ -52,10 +51,7 @@ const pfadd = (context: CommandContext): void => {
   }
   if (isChanged) {
     value.cached = undefined;
-    // A transaction then writes the record once.
-    if (value.bytes.length === oldLength)
-      store.strings.patch(store.find(), 0, value.bytes, 0, oldLength);
-    else save(context, value, expiry);
+    save(context, value);
   }
   reply.integer(isChanged ? 1 : 0);
 };
@@ -96,17 +92,16 @@ function* pfcount(context: CommandContext): Steps {
 }
 
 function* pfmerge(context: CommandContext): Steps {
-  const { store, request, reply } = context;
+  const { request, reply } = context;
   if (!collectionKeysFit(context, 1, request.count)) return;
   const { merged, isDense } = yield* mergedRegisters(context);
   reselect(context, 1);
   const old = currentValue(context);
-  const expiry = old === undefined ? 0 : store.found.expiry;
   const value = old ?? HyperLogLog.empty(SPARSE_BYTES_MAX);
   if (isDense && !value.makeDense()) throw DAMAGED;
   if (!value.raiseAll(merged)) throw DAMAGED;
   value.cached = undefined;
-  save(context, value, expiry);
+  save(context, value);
   reply.ok();
 }
 

@@ -22,6 +22,8 @@ import {
 } from "../../execution/arguments.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import { KeyBatch } from "../../store/records/key-batch.ts";
+import { wrongTypeOf } from "../../store/types/collections/collection.ts";
+import { LOST_CONTENT } from "../../store/types/collections/root.ts";
 import { SYNC_BYTES_MAX } from "../../store/types/strings/values.ts";
 import { countLookup, findForRead } from "../shared/lookups.ts";
 import { conditionAt, isMetByFound } from "./strings-conditions.ts";
@@ -290,6 +292,7 @@ const mget = (context: CommandContext): void => {
     const exists = store.findAny();
     countLookup(context, exists);
     if (exists && store.collectionContent === 0) replyFound(context);
+    else if (exists && store.collectionContent === LOST_CONTENT) throw wrongTypeOf(store.found);
     else reply.nullBulk();
   }
 };

@@ -6,6 +6,7 @@
 import { copyBytes, copyFewBytes } from "../../base/bytes/bytes.ts";
 import {
   alignRecord,
+  CHUNK_BYTES,
   keyStartAt,
   RecordFlag,
   recordBytes,
@@ -97,7 +98,9 @@ export class ImageWriter {
     const keyBytes = query.keyEnd - query.keyStart;
     const subKeyBytes = query.subKeyEnd - query.subKeyStart;
     const spareBytes = isGrowing
-      ? alignRecord(Math.max(ROOM_BYTES_MIN, valueBytes >>> ROOM_SHIFT))
+      ? alignRecord(
+          Math.max(ROOM_BYTES_MIN, Math.min(valueBytes >>> ROOM_SHIFT, CHUNK_BYTES - valueBytes)),
+        )
       : 0;
     const room = recordBytes(base.flags, keyBytes, subKeyBytes, valueBytes) + spareBytes;
     const position = this.#images.addDirty(this.#memtable.active, room);

@@ -151,38 +151,40 @@ export class Images {
       assert(bytes <= this.#arenaBytes, "an image is longer than an arena");
       arena = this.#take();
       arena.segment = segment;
+      arena.bytesBefore = segment.images.length * this.#arenaBytes;
       segment.images.push(arena);
     }
     const position = arena.positionOf(arena.end + IMAGE_PREFIX_BYTES);
     arena.end += bytes;
     arena.count++;
-    segment.imageBytes += bytes;
+    segment.imageBytes = arena.bytesBefore + arena.end;
     return position;
   }
 
   /** Takes the newest dirty images of a segment back, until it has `imageBytes`. */
   cutBack(segment: MemorySegment, imageBytes: number): void {
-    while (segment.imageBytes > imageBytes) {
-      const arena = segment.images.at(-1)!;
-      const bytes = Math.min(arena.end, segment.imageBytes - imageBytes);
-      arena.end -= bytes;
-      segment.imageBytes -= bytes;
-      if (arena.end === 0) this.#undone.push(segment.images.pop()!);
-    }
+    const { images } = segment;
+    while (images.length > 0 && images.at(-1)!.bytesBefore >= imageBytes)
+      this.#undone.push(images.pop()!);
+    const last = images.at(-1);
+    if (last !== undefined) last.end = imageBytes - last.bytesBefore;
+    segment.imageBytes = imageBytes;
   }
 
   /** Makes the images of a flushed segment clean ones. REQUIRES: as trim(). */
   retire(segment: MemorySegment): void {
     // The new ones may exceed the capacity for a moment, which lets it grow.
     this.trim();
+    const { isHeavy } = segment;
     for (const arena of segment.images.splice(0)) {
       arena.segment = undefined;
-      const isUseful = arena.replacedBytes <= arena.end * REPLACED_SHARE_MAX;
+      const isUseful = !isHeavy && arena.replacedBytes <= arena.end * REPLACED_SHARE_MAX;
       if (isUseful && !arena.hasHidden && this.#capacityBytes > 0) this.#clean.push(arena);
       else this.#drop(arena);
     }
     segment.imageBytes = 0;
-    this.#recycle();
+    do this.#recycle();
+    while (isHeavy && this.isDue);
   }
 
   /** Drops all clean images, since a range deletion may hide some. */

@@ -22,6 +22,9 @@ const NOT_CHAINED = 0xffffffff;
  * the keys of all segments fill two thirds of the buckets.
  */
 const RECORD_BYTES_EXPECTED_MIN = 96;
+/** Short units leave a segment with fewer images than this share of its size and these bytes. */
+const HEAVY_SHARE = 1.25;
+const HEAVY_SLACK_BYTES = 512 * 1024;
 
 /** Memory that positions point into (region.ts). One class serves segments and images, so that a lookup meets one shape. */
 export class Region {
@@ -37,6 +40,8 @@ export class Region {
   end = 0;
   count = 0;
   replacedBytes = 0;
+  /** The size of the earlier arenas of its segment. */
+  bytesBefore = 0;
   /** A range deletion has come since the first of them. */
   hasHidden = false;
 
@@ -109,9 +114,11 @@ export class MemorySegment {
   dead = new Uint8Array(this.deadShared);
   deadCount = 0;
   patchCount = 0;
-  /** The arenas of its dirty images (images.ts), and the bytes of those. */
+  /** The arenas of its dirty images (images.ts), and their bytes up to the end of the last image. */
   readonly images: Region[] = [];
   imageBytes = 0;
+  /** Its share of Memtable.copiedBytes. */
+  copiedBytes = 0;
   /** Segments of one group are flushed together. */
   group = 0;
   /** Covers the first key space until widenChains(). */
@@ -157,6 +164,7 @@ export class MemorySegment {
     this.group = group;
     this.deadCount = 0;
     this.patchCount = 0;
+    this.copiedBytes = 0;
     this.recordCount = 0;
     this.firstSequence = firstSequence;
     this.unknownCounts = 0;
@@ -271,6 +279,11 @@ export class MemorySegment {
   /** Whether it takes no more units when its log has `logBytes`. Images count towards its size. */
   isFull(logBytes: number): boolean {
     return this.recordCount >= this.#recordsMax || this.isFullOfImages(logBytes);
+  }
+
+  /** Whether its last unit has made far more images than a segment holds. */
+  get isHeavy(): boolean {
+    return this.imageBytes > this.#segmentBytes * HEAVY_SHARE + HEAVY_SLACK_BYTES;
   }
 
   isFullOfImages(logBytes: number): boolean {

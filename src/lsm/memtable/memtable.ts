@@ -66,6 +66,8 @@ export class Memtable implements ImageIndex {
   #active: MemorySegment | undefined = undefined;
   /** Grows when a record with a sub-key comes or changes, and when any records go. Pages that are kept elsewhere are stale then. */
   partsStamp = 0;
+  /** Bytes that edits have copied so far. A flush writes them, though the log lacks them. */
+  copiedBytes = 0;
   /** False if all records so far have been of the first key space. */
   hasOtherSpaces = false;
 
@@ -205,6 +207,12 @@ export class Memtable implements ImageIndex {
     return this.#active!.imageBytes - this.#unitImageBytes;
   }
 
+  /** Whether the open unit has made the image at `position`. REQUIRES: that belongs to the active segment. */
+  isImageOfUnit(position: number): boolean {
+    const region = this.regionAt(position);
+    return region.bytesBefore + region.offsetOf(position) > this.#unitImageBytes;
+  }
+
   /** Position of the newest record of (key, sub-key), or 0. Hot. */
   find(query: KeyQuery, indexHash: number): number {
     return this.#index.find(query, indexHash);
@@ -230,7 +238,7 @@ export class Memtable implements ImageIndex {
     return this.regionAt(position).loggedAt(position);
   }
 
-  /** Where the log has the whole value that the record at `position` comes from, and so its expiry; 0 if a table has. */
+  /** Where the log has the expiry of the record at `position`, in a whole record or in a patch; 0 if a table has. */
   originOf(position: number): number {
     if (position === 0) return 0;
     const region = this.regionAt(position);

@@ -21,7 +21,7 @@ export const IMAGE_REPEATS_SHIFT = 16;
 /** Position and ordinal of the PATCH record that has changed it last. */
 export const IMAGE_PATCH = -3;
 export const IMAGE_ORDINAL = -2;
-/** Position of the last record of the log that had the whole value; 0 if that is in a table. */
+/** Position of the last record of the log that had the whole value or a new expiry; 0 if that is in a table. */
 export const IMAGE_ORIGIN = -1;
 /** A later record of the same group has replaced the image. */
 export const IMAGE_DEAD = 1;

@@ -5,7 +5,7 @@
 
 import { latin1Of } from "../../base/bytes/bytes.ts";
 import { PatchEntries } from "../../base/record/patch.ts";
-import { CHUNK_BYTES, RecordType, typeAt } from "../../base/record/record.ts";
+import { CHUNK_BYTES, RecordFlag, RecordType, typeAt } from "../../base/record/record.ts";
 import { copyView, type KeyQuery, RecordView } from "../../lsm/keys/order-key.ts";
 import type { FlushSource } from "../../lsm/memtable/flush-source.ts";
 import { PatchTargets, patchRecord } from "../log/patch-replay.ts";
@@ -13,8 +13,8 @@ import { applyEntry } from "../types/collections/apply-patch.ts";
 import { valueProblem } from "./check-value.ts";
 
 const SHOWN_KEY_BYTES = 80;
-/** An entry is these many numbers: its source, its sequence, its guard, and the start and end of its operations. */
-const ENTRY_NUMBERS = 5;
+/** An entry is these many numbers: its source, its sequence, its guard, the start and end of its operations, and the flags and expiry of its patch. */
+const ENTRY_NUMBERS = 7;
 
 interface PatchedRecord {
   readonly slot: number;
@@ -57,12 +57,12 @@ export class LogPatches {
     }
   }
 
-  #add({ query, entry }: PatchTargets, source: number, sequence: number): void {
+  #add({ query, entry, flags, expiry }: PatchTargets, source: number, sequence: number): void {
     const name = nameOf(query, query.subBytes);
     const record = this.#records.get(name) ?? { slot: query.slot, key: textOf(query), entries: [] };
     this.#records.set(name, record);
     this.#hashes.add(query.hash);
-    record.entries.push(source, sequence, entry.guard, entry.start, entry.end);
+    record.entries.push(source, sequence, entry.guard, entry.start, entry.end, flags, expiry);
   }
 
   /** Returns the record as its later patches leave it. The result is valid until the next call. */
@@ -76,7 +76,10 @@ export class LogPatches {
     const result = this.#result;
     copyView(record, result);
     for (let at = 0; at < entries.length; at += ENTRY_NUMBERS) {
-      const [source, sequence, guard, start, end] = entries.slice(at, at + ENTRY_NUMBERS);
+      const [source, sequence, guard, start, end, flags, expiry] = entries.slice(
+        at,
+        at + ENTRY_NUMBERS,
+      );
       if (sequence! < record.sequence) continue;
       Object.assign(entry, { bytes: this.#arenas[source!], guard, start, end });
       const value = this.#values[result.bytes === this.#values[0] ? 1 : 0];
@@ -86,6 +89,7 @@ export class LogPatches {
         return record;
       }
       Object.assign(result, { bytes: value, valueStart: 0, valueEnd: length, sequence });
+      if (flags !== 0) Object.assign(result, { flags: flags! & RecordFlag.EXPIRES, expiry });
     }
     if (result.bytes === record.bytes) return record;
     if (!isBroken(this.#withKey(record, result))) return result;

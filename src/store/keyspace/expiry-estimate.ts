@@ -10,6 +10,7 @@ import {
   hashAt,
   keyBytesAt,
   keyStartAt,
+  RecordType,
   slotAt,
   subKeyBytesAt,
   typeAt,
@@ -51,7 +52,7 @@ function sampleSegment(
     const expiry = expiryAt(words, offset);
     const type = typeAt(words, offset);
     if (expiry === 0 || subKeyBytesAt(words, offset) !== 0) return;
-    if (!isLiveType(type)) return;
+    if (!isLiveType(type) && type !== RecordType.PATCH) return;
     query.bytes = bytes;
     query.keyStart = keyStartAt(words, offset);
     query.keyEnd = query.keyStart + keyBytesAt(words, offset);

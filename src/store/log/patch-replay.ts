@@ -7,13 +7,14 @@
  *     the base is missing, and a later range deletion is in force ──► the entry is skipped: that has freed the base's table
  *     it is missing otherwise, damaged, or not the writer's ────────► the record is lost, and its key says so
  *
- * A collection's lost page becomes a tombstone, any other lost part an empty one, and the key's own record `lostRoot`. So the
- * change is never dropped in silence, and one key's damage stops neither a start nor a replica.
+ * A collection's lost page becomes a tombstone, a string's lost chunk one of LOST_CHUNK_BYTES, any other lost part an empty one, and
+ * the key's own record `lostRoot`. So the change is never dropped in silence, and one key's damage stops neither a start nor a replica.
  *
  * Hot: allocates nothing.
  */
 import { copyBytes, copyFewBytes, latin1Of } from "../../base/bytes/bytes.ts";
 import { CorruptionError, isBadSector } from "../../base/errors.ts";
+import { applyEdit, editedLength, isEdit } from "../../base/record/byte-edit.ts";
 import { groupOffsetAt } from "../../base/record/part-groups.ts";
 import {
   type ApplyEntry,
@@ -25,9 +26,12 @@ import {
 import {
   CHUNK_BYTES,
   CHUNK_SUB_KEY_BYTES,
+  expiryAt,
+  flagsAt,
   hashAt,
   keyBytesAt,
   keyStartAt,
+  LOST_CHUNK_BYTES,
   RecordType,
   recordBytesAt,
   slotAt,
@@ -48,6 +52,7 @@ import {
   RecordView,
 } from "../../lsm/keys/order-key.ts";
 import type { Lsm } from "../../lsm/lsm.ts";
+import { ImageEditor } from "../../lsm/memtable/image-editor.ts";
 import type { Memtable } from "../../lsm/memtable/memtable.ts";
 import { FindStatus } from "../../lsm/table/table-reader.ts";
 import type { ArenaViews } from "../../wal/frame.ts";
@@ -83,6 +88,9 @@ export class PatchTargets {
   readonly query = emptyQuery();
   readonly #subKey = Buffer.alloc(CHUNK_SUB_KEY_BYTES);
   #keyHash = 0;
+  /** Those of the record. Without flags the key keeps its expiry. */
+  flags = 0;
+  expiry = 0;
 
   /** REQUIRES: the record is well formed. */
   open({ bytes, words }: RecordRun["segment"], offset: number): void {
@@ -94,6 +102,8 @@ export class PatchTargets {
     query.subBytes = this.#subKey;
     query.slot = slotAt(words, offset);
     this.#keyHash = hashAt(words, offset);
+    this.flags = flagsAt(words, offset);
+    this.expiry = expiryAt(words, offset);
     if (subKeyBytesAt(words, offset) === 0)
       for (let i = 0; i < VERSION_BYTES; i++) this.#subKey[i] = 0;
     else copyFewBytes(bytes, query.keyEnd, start, this.#subKey, 0);
@@ -117,6 +127,18 @@ export class PatchTargets {
   }
 }
 
+/** Returns `length` if the record `base` is well formed with a value of that length; else −1. */
+const checkLength = (base: RecordView, length: number): number => {
+  const keyBytes = base.keyEnd - base.keyStart;
+  const subKeyBytes = base.subKeyEnd - base.subKeyStart;
+  return length >= 0 && isWellFormed(base.type, base.flags, keyBytes, subKeyBytes, length)
+    ? length
+    : -1;
+};
+
+const lengthAfterEdit = (entry: PatchEntries, base: RecordView): number =>
+  base.type === RecordType.TOMBSTONE ? -1 : checkLength(base, editedLength(entry, base));
+
 /** Applies an entry to the record `base`. Returns the length of the new value in `into`; −1 if that is not the entry's base. */
 export const patchRecord = (
   applyEntry: ApplyEntry,
@@ -124,13 +146,17 @@ export const patchRecord = (
   base: RecordView,
   into: Buffer,
 ): number => {
-  const { type } = base;
+  const { type, bytes, valueStart, valueEnd } = base;
+  if (isEdit(entry)) {
+    const length = lengthAfterEdit(entry, base);
+    if (length < 0) return -1;
+    copyBytes(bytes, valueStart, valueEnd, into, 0);
+    applyEdit(entry, into, 0, valueEnd - valueStart);
+    return length;
+  }
   if (type !== RecordType.PACKED && type !== RecordType.PAGED && type !== RecordType.CHUNK)
     return -1;
-  const length = applyEntry(entry, base, into);
-  const keyBytes = base.keyEnd - base.keyStart;
-  const subKeyBytes = base.subKeyEnd - base.subKeyStart;
-  return length >= 0 && isWellFormed(type, base.flags, keyBytes, subKeyBytes, length) ? length : -1;
+  return checkLength(base, applyEntry(entry, base, into));
 };
 
 export class PatchReplay {
@@ -138,16 +164,18 @@ export class PatchReplay {
   readonly #targets = new PatchTargets();
   readonly #base = new RecordView();
   readonly #value = Buffer.alloc(CHUNK_BYTES);
+  readonly #editor: ImageEditor;
   readonly #reported = new Set<string>();
   /** Whether the last base could not be read. */
   #isDamaged = false;
   /** True if a base had to be read from a disk that is slow now. load() ends that. */
   isSlow = false;
-  /** Called after the key's own record has changed, with its type. Its value begins at value[0]. */
-  onKey: (key: KeyQuery, type: number, value: Uint8Array) => void = () => undefined;
+  /** Called after the key's own record has changed. */
+  onKey: (key: KeyQuery, record: RecordView) => void = () => undefined;
 
   constructor(parts: PatchReplayParts) {
     this.#parts = parts;
+    this.#editor = new ImageEditor(parts.memtable);
   }
 
   /** Applies and counts the PATCH record at `offset` of the active segment. */
@@ -162,18 +190,26 @@ export class PatchReplay {
       const position = memtable.find(query, indexHash);
       if (position === 0 && lsm.hides(query.slot, sequence)) continue;
       if (isKey && !memtable.isActive(position)) isFirst = true;
-      this.#applyEntry(position, indexHash, offset);
-      if (isKey) this.onKey(query, this.#base.type, this.#value);
+      const image = this.#applyEntry(position, indexHash, offset);
+      if (!isKey) continue;
+      memtable.view(image, this.#base);
+      this.onKey(query, this.#base);
     }
     memtable.insertPatch(offset, isFirst);
   }
 
-  #applyEntry(position: number, indexHash: number, patchOffset: number): void {
+  /** Returns the position of the image. */
+  #applyEntry(position: number, indexHash: number, patchOffset: number): number {
     const { memtable, applyEntry } = this.#parts;
     const { entry, query } = this.#targets;
     const base = this.#base;
     if (position !== 0) memtable.view(position, base);
     const isFound = position !== 0 || this.#findInTables();
+    const edited = isFound && isEdit(entry) ? lengthAfterEdit(entry, base) : -1;
+    // A lost chunk stays so. Another image for each of its edits would have no bound.
+    const isLost = position !== 0 && base.valueEnd - base.valueStart === LOST_CHUNK_BYTES;
+    if (isLost && base.type === RecordType.CHUNK) return position;
+    if (edited >= 0) return this.#edit(position, indexHash, patchOffset, edited);
     let length = isFound ? patchRecord(applyEntry, entry, base, this.#value) : -1;
     const isInPlace =
       length >= 0 && position !== 0 && memtable.imageWriter.hasRoomAt(position, length);
@@ -183,8 +219,19 @@ export class PatchReplay {
       : memtable.imageWriter.addDirty(query, indexHash, base, length, position);
     const region = memtable.regionAt(image);
     const start = valueStartAt(region.words, region.offsetOf(image));
-    copyBytes(this.#value, 0, length, region.bytes, start);
+    if (length === LOST_CHUNK_BYTES) region.bytes.fill(0, start, start + length);
+    else copyBytes(this.#value, 0, length, region.bytes, start);
     memtable.imageWriter.stamp(image, length, patchOffset);
+    return image;
+  }
+
+  #edit(position: number, indexHash: number, patchOffset: number, length: number): number {
+    const { entry, query, flags, expiry } = this.#targets;
+    const editor = this.#editor;
+    const isKey = query.subKeyEnd === 0;
+    editor.open(this.#base, position, length, isKey ? flags : 0);
+    if (!editor.fits) editor.copy(query, indexHash);
+    return editor.apply(entry, patchOffset, isKey ? expiry : 0);
   }
 
   #findInTables(): boolean {
@@ -220,7 +267,7 @@ export class PatchReplay {
       // A merge drops a tombstone, and a filter takes a part without a record for zeros.
       const isPage = this.#targets.entry.guard >= PAGE_ENTRY;
       base.type = isPage ? RecordType.TOMBSTONE : RecordType.CHUNK;
-      return 0;
+      return !isPage && isEdit(this.#targets.entry) ? LOST_CHUNK_BYTES : 0;
     }
     if (!existed) counts.add(query.slot, 1);
     base.type = RecordType.PAGED;

@@ -37,6 +37,8 @@ import { decodeSlotMoves, type SlotMoves } from "./slot-moves.ts";
 
 /** Records that are indexed in one step: some milliseconds. */
 export const SLICE_RECORDS = 16_384;
+/** Copying so many bytes for an edit takes as long as indexing a record. */
+const COPIED_BYTES_PER_RECORD = 512;
 const LOADED_FRAMES_MAX = 1024;
 const NO_DELETIONS: readonly number[] = [];
 
@@ -78,12 +80,17 @@ export class Replay {
   constructor(parts: ReplayParts) {
     this.#parts = parts;
     this.#patches = new PatchReplay(parts);
-    this.#patches.onKey = (key, type, value) => {
-      this.orphans.noteKey(key, type, value, 0);
+    this.#patches.onKey = (key, { type, bytes, valueStart }) => {
+      this.orphans.noteKey(key, type, bytes, valueStart);
       this.onKey?.(key);
     };
     this.#flushedSequence = parts.lsm.flushedSequence;
     this.#tablesMayHoldKeys = parts.lsm.info.levels.some((level) => level.tables > 0);
+  }
+
+  /** The work so far, in records. */
+  get work(): number {
+    return this.records + this.#parts.memtable.copiedBytes / COPIED_BYTES_PER_RECORD;
   }
 
   /** Returns the sequences of range deletions since the last call. The caller commits them when their frames are durable. */
@@ -146,11 +153,16 @@ export class Replay {
     let offset = start + this.#doneBytes;
     let done = this.#doneRecords;
     const last = Math.min(fields.recordCount, done + SLICE_RECORDS);
+    const copiedBytesMax = memtable.copiedBytes + SLICE_RECORDS * COPIED_BYTES_PER_RECORD;
     const wasSlow = this.#patches.isSlow;
     do {
       this.#record(segment, offset, fields.firstSequence + done, fields.index);
       offset += recordBytesAt(segment.words, offset);
-    } while (++done < last && this.#patches.isSlow === wasSlow);
+    } while (
+      ++done < last &&
+      this.#patches.isSlow === wasSlow &&
+      memtable.copiedBytes < copiedBytesMax
+    );
     counts.endUnit();
     memtable.sweepForUnit();
     this.records += done - this.#doneRecords;

@@ -55,7 +55,7 @@ export class ReplicaLog implements AppendEffects {
   /** Frames, oldest first. Those from #next on are not applied yet. */
   readonly #waiting: ReplayedFrame[] = [];
   #next = 0;
-  /** The number of replayed records when the present slice began. */
+  /** Replay.work when the present slice began. */
   #sliceStart = 0;
   #applied: PendingFrame = { index: 0, segment: 0, end: 0, nextSequence: 0 };
   /** The newest commit that has arrived while the store was held; 0 if none waits. */
@@ -160,7 +160,7 @@ export class ReplicaLog implements AppendEffects {
 
   /** The wait between two slices. */
   #nextTurn(): Promise<void> {
-    this.#sliceStart = this.#replay.records;
+    this.#sliceStart = this.#replay.work;
     const loading = this.#replay.load(this.#waiting, this.#next);
     return loading ?? this.#clock.scheduler.nextTurn(WorkGroup.URGENT);
   }
@@ -194,7 +194,7 @@ export class ReplicaLog implements AppendEffects {
       this.#deferredIndex = Math.max(this.#deferredIndex, index);
       return;
     }
-    this.#sliceStart = this.#replay.records;
+    this.#sliceStart = this.#replay.work;
     if (this.#apply(index, true)) this.#commitNow(index);
     else this.#segments.report(this.#commitInSlices(index));
   }
@@ -312,7 +312,7 @@ export class ReplicaLog implements AppendEffects {
     for (;;) {
       const frame = this.#waiting[this.#next];
       if (frame === undefined || frame.fields.index > index) break;
-      if (isSliced && this.#replay.records - this.#sliceStart >= SLICE_RECORDS) return false;
+      if (isSliced && this.#replay.work - this.#sliceStart >= SLICE_RECORDS) return false;
       if (!this.#indexRecords(frame, isSliced)) return false;
       this.#next++;
       this.#noteApplied(frame);

@@ -13,6 +13,9 @@
  *
  * A wide segment holds a frame that is longer than a segment (wide-units.ts). It ends its group and retires right after its
  * flush. A writer has one at a time.
+ *
+ * A heavy segment has the images of a long unit (MemorySegment.isHeavy). It leaves memory in the same way. While two are unflushed,
+ * no further segment begins.
  */
 
 import type { Clock } from "../../base/clock.ts";
@@ -52,6 +55,8 @@ export interface SegmentsParts {
   onFlushed(hadRoom: boolean): void;
 }
 
+/** One is flushed while the next is written. */
+const HEAVY_SEGMENTS_MAX = 2;
 /** Segments flushed at once. */
 const FLUSH_SEGMENTS_MAX = 8;
 /** Arenas that a group leaves free besides those that fill during its flush: the active one, and one to be safe. */
@@ -195,7 +200,7 @@ export class Segments {
     return Math.max(this.#lastFlushMs, runningMs);
   }
 
-  /** The rate of the log at which the free arenas last until the current flush ends; Infinity if enough are free. */
+  /** The rate of the log and of the copies for edits at which the free arenas last until the current flush ends; Infinity if enough are free. */
   get allowedBytesPerMs(): number {
     if (this.#flushing === undefined) return Number.POSITIVE_INFINITY;
     const { clock, lsm, pool } = this.#parts;
@@ -208,7 +213,7 @@ export class Segments {
       const bytes = segment.end + memory.imageBytes;
       if (phase === "active") freeBytes = Math.max(segmentBytes, freeBytes) - bytes;
       else freeBytes -= segmentBytes;
-      logBytes += segment.end;
+      logBytes += segment.end + memory.copiedBytes;
       usedBytes += bytes;
     }
     // Without any room the next unit waits for an arena.
@@ -407,10 +412,10 @@ export class Segments {
     return !this.#isDiskFull && this.#residents.some(isWritten);
   }
 
-  /** Retires the wide segments that are flushed. Segments retire in order, so the earlier ones go too. */
+  /** Retires the wide and heavy segments that are flushed. Segments retire in order, so the earlier ones go too. */
   #retireWide(): void {
     if (this.heldUnit !== undefined) return;
-    const isDone = ({ phase, segment }: Resident) => phase === "flushed" && segment.arena.isWide;
+    const isDone = (resident: Resident) => resident.phase === "flushed" && isOversize(resident);
     while (this.#residents.slice(0, -1).some(isDone)) this.#retire(this.#residents.shift()!);
   }
 
@@ -434,16 +439,22 @@ export class Segments {
     return this.#parts.pool.hasWideInUse ? undefined : this.extend(bytes);
   }
 
-  /** Whether the images exceed the whole pool. That happens only if a node with larger segments has written the log. */
+  /** Whether the images exceed the whole pool. That takes heavy segments, or the log of a node with larger ones. */
   get hasTooManyImages(): boolean {
     const { pool } = this.#parts;
     const bytes = this.#residents.reduce((sum, { memory }) => sum + memory.imageBytes, 0);
     return this.#residents.length > 1 && bytes > pool.segmentBytes * this.#countMax;
   }
 
+  get #heavyCount(): number {
+    return this.unflushed.filter(({ memory }) => memory.isHeavy).length;
+  }
+
   /** Takes a free arena of at least `bytes`, or that of the oldest flushed segment. */
   takeArena(bytes = 0): Arena | undefined {
     if (bytes > this.#parts.pool.segmentBytes) return this.#takeWide(bytes);
+    // Recovery flushes by hasTooManyImages.
+    if (this.#log !== undefined && this.#heavyCount >= HEAVY_SEGMENTS_MAX) return undefined;
     while (this.hasTooManyImages && this.#residents[0]!.phase === "flushed")
       this.#retire(this.#residents.shift()!);
     const arena = this.#parts.pool.take();
@@ -524,7 +535,8 @@ export class Segments {
   /** Memory of the segments, as far as it has been written. */
   get writtenBytes(): number {
     return this.#residents.reduce(
-      (sum, { segment }) => sum + Math.max(segment.end, segment.arena.segmentBytes),
+      (sum, { segment, memory }) =>
+        sum + Math.max(segment.end, memory.imageBytes, segment.arena.segmentBytes),
       0,
     );
   }
@@ -581,7 +593,7 @@ export class Segments {
       live += memory.liveShare;
     }
     if (size === 0) return false;
-    if (this.#residents.at(-1)!.segment.arena.isWide) return true;
+    if (isOversize(this.#residents.at(-1)!)) return true;
     return size === FLUSH_SEGMENTS_MAX || size + live >= this.#parts.pool.count - GROUP_SPARE;
   }
 
@@ -720,6 +732,10 @@ export class Segments {
     resident.memory.detach();
     this.#spare.push(resident.memory);
   }
+}
+
+function isOversize({ segment, memory }: Resident): boolean {
+  return segment.arena.isWide || memory.isHeavy;
 }
 
 function withoutDead({ dead: _, ...source }: FlushSource): FlushSource {

@@ -22,6 +22,10 @@ import type { Segments } from "./segments.ts";
 const RECORD_INDEX_BYTES = 64;
 /** A unit is long beyond this share of a segment. Other units may get into the next segment before it runs again. */
 const LONG_SHARE = 0.75;
+/** The images of a segment have room for the longest value, with the gaps in their arenas. */
+const IMAGE_BYTES_PER_VALUE_BYTE = 1.25;
+/** More arenas for one segment could use up the places of images (lsm/memtable/region.ts). */
+const IMAGE_ARENAS_MAX = 576;
 
 const NO_DISK_ROOM = new Refusal(
   "MISCONF The disk has no room for so large a write (min-free-disk), and nothing was written. Write or delete less at once, or free some space.",
@@ -29,17 +33,21 @@ const NO_DISK_ROOM = new Refusal(
 
 type WideOptions = Pick<
   StoreOptions,
-  "directory" | "fileSystem" | "minFreeDiskBytes" | "replication" | "unitBytesMax"
+  "directory" | "fileSystem" | "minFreeDiskBytes" | "replication" | "unitBytesMax" | "valueBytesMax"
 >;
 
 export class WideUnits {
   readonly #log: Log;
-  readonly #segments: Pick<Segments, "isDiskFull">;
+  readonly #segments: Pick<Segments, "isDiskFull" | "residents">;
   readonly #options: WideOptions;
   /** Bytes that the disk had for the open unit when it went beyond a segment. */
   #diskBytes = 0;
 
-  constructor(log: Log, segments: Pick<Segments, "isDiskFull">, options: WideOptions) {
+  constructor(
+    log: Log,
+    segments: Pick<Segments, "isDiskFull" | "residents">,
+    options: WideOptions,
+  ) {
     this.#log = log;
     this.#segments = segments;
     this.#options = options;
@@ -53,6 +61,13 @@ export class WideUnits {
   /** As bytesMax, as far as the disk has room. */
   measureRoom(): number {
     return Math.max(this.#log.unitBytesMax, Math.min(this.bytesMax, this.#measureDisk()));
+  }
+
+  /** Whether the open unit may copy another record for an edit. */
+  get hasRoomForImage(): boolean {
+    const { isHeavy, images, imageBytes } = this.#segments.residents.at(-1)!.memory;
+    const bytesMax = this.#options.valueBytesMax * IMAGE_BYTES_PER_VALUE_BYTE;
+    return !isHeavy || (imageBytes < bytesMax && images.length < IMAGE_ARENAS_MAX);
   }
 
   get #limit(): number {

@@ -39,7 +39,6 @@ interface PartRecords {
     end: number,
     expiry: number,
   ): void;
-  put(type: number, value: Uint8Array, length: number, expiry: number): void;
 }
 
 export class KeyParts {
@@ -79,12 +78,6 @@ export class KeyParts {
   /** Writes the marker of a version (base/record/part-groups.ts). */
   writeMarker(version: number): void {
     this.write(version, MARKER_NUMBER, MARKER_VALUE, 0, MARKER_VALUE.length);
-  }
-
-  /** Writes bytes[0, length) whole, in place if its record lies in the open frame and has that length. */
-  putChunk(version: number, number: number, bytes: Uint8Array, length: number): void {
-    this.select(version, number);
-    this.#records.put(RecordType.CHUNK, bytes, length, 0);
   }
 
   /** Writes `length` bytes of a value: in place if its record lies in the open frame, else as a patch if it can. With `hasRoom` it may grow there. */

@@ -77,6 +77,12 @@ export class OpenUnit {
     return active.end - unitBytes === openFrameStart + FRAME_HEADER_BYTES;
   }
 
+  /** Whether this unit has written the record of the log at `position`. */
+  hasLogged(position: number): boolean {
+    if (!this.#hasWrites || !this.#memtable.isActive(position)) return false;
+    return this.#memtable.regionAt(position).offsetOf(position) >= this.#log.unitStart;
+  }
+
   noteDeletion(): void {
     this.#hasDeleted = true;
   }

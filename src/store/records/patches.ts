@@ -120,7 +120,7 @@ class Entry {
 }
 
 /** The methods of Records that patches use. They are about the selected key. */
-interface PatchedRecords {
+export interface PatchedRecords {
   readonly query: KeyQuery;
   readonly parts: { selectKey(): void; select(version: number, number: number): void };
   slot: number;
@@ -152,8 +152,9 @@ export class Patches {
   #isFirst = false;
   readonly #differences = new Operations();
   readonly #base = new RecordView();
-  /** The last frame for which the format could not be raised. */
+  /** The last frame for which a format could not be raised, and that format. */
   #refusedIndex = 0;
+  #refusedFormat = 0;
   /** 1 for each slot that gets no patches. */
   readonly #isWhole = new Uint8Array(STORED_SLOT_COUNT);
 
@@ -169,6 +170,11 @@ export class Patches {
   keepWhole(slots: readonly SlotRange[]): void {
     this.#isWhole.fill(0);
     for (const { start, end } of slots) this.#isWhole.fill(1, start, end + 1);
+  }
+
+  /** Returns true if `slot` may get patches of `format`. Raises the log to that. */
+  allow(slot: number, format: number): boolean {
+    return this.#isWhole[slot] === 0 && (this.#log.format >= format || this.#raiseFormat(format));
   }
 
   /** Begins a patch of the selected key. `version` is that of its parts; 0 if the patch changes none. */
@@ -256,19 +262,20 @@ export class Patches {
   #mayBegin(position: number, keyBytes: number, valueBytes: number): boolean {
     if (keyBytes > PATCH_KEY_BYTES_MAX || valueBytes > CHUNK_BYTES) return false;
     if (this.#records.frame.has(position)) return false;
-    return this.#log.format >= PATCH_FORMAT || this.#raiseFormat();
+    return this.#log.format >= PATCH_FORMAT || this.#raiseFormat(PATCH_FORMAT);
   }
 
   /** Asks once a frame, since the answer looks at all nodes. */
-  #raiseFormat(): boolean {
-    if (this.#refusedIndex === this.#log.openIndex) return false;
+  #raiseFormat(format: number): boolean {
+    if (this.#refusedIndex === this.#log.openIndex && format >= this.#refusedFormat) return false;
     try {
-      if (this.#records.useFormat(PATCH_FORMAT, true)) return true;
+      if (this.#records.useFormat(format, true)) return true;
     } catch (error) {
       // The whole record may still fit.
       if (!(error instanceof DiskFullError)) throw error;
     }
     this.#refusedIndex = this.#log.openIndex;
+    this.#refusedFormat = format;
     return false;
   }
 

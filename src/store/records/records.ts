@@ -3,7 +3,8 @@
  *
  *   select(key) [→ selectPart(sub-key)] → find() / append(type, value)      within a unit (open-unit.ts)
  *
- * A record that is found in a table may become a clean image. Changes of collections go through `patches` where they can.
+ * A record that is found in a table may become a clean image. Changes of collections go through `patches` where they can,
+ * and those of strings and expiries through `edits`.
  *
  * The data types use only this class. Expiry and the meaning of values are left to them and to store.ts.
  *
@@ -40,6 +41,7 @@ import { COLLECTIONS_FORMAT } from "../../wal/frame.ts";
 import type { Log } from "../../wal/log.ts";
 import type { CommitPipeline } from "../log/commit-pipeline.ts";
 import { COLD_READ } from "../units/interrupt.ts";
+import { Edits } from "./edits.ts";
 import { KeyHashes } from "./key-hashes.ts";
 import { KeyParts } from "./key-parts.ts";
 import type { KeyUses } from "./key-uses.ts";
@@ -72,6 +74,7 @@ export interface RecordOverlay {
 export class Records {
   readonly parts = new KeyParts(this);
   readonly patches: Patches;
+  readonly edits: Edits;
   readonly unit: OpenUnit;
   readonly frame: OpenFrame;
   readonly hashes: KeyHashes;
@@ -130,6 +133,7 @@ export class Records {
     this.deletions = new SlotDeletions(parts, this.unit);
     this.#writer = new RecordWriter(parts, this.unit, this);
     this.patches = new Patches(this, parts, this.unit.changes);
+    this.edits = new Edits(this, parts);
     this.tablesMayHoldKeys = parts.lsm.info.levels.some((level) => level.tables > 0);
   }
 

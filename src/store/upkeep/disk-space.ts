@@ -33,7 +33,7 @@ const LAST_SHARE = 0.25;
 /** Merges that have no room end a copy at this pressure. At 1, writes would be refused. */
 const COPY_PRESSURE_MAX = 0.9;
 
-type SpaceParts = Pick<StoreParts, "log" | "lsm" | "options" | "segments">;
+type SpaceParts = Pick<StoreParts, "log" | "lsm" | "memtable" | "options" | "segments">;
 
 export class DiskSpace {
   /** Free space at the last look, without and with the space of the holders. */
@@ -98,7 +98,8 @@ export class DiskSpace {
 
   /** Fast writers fill a small disk between two looks by the clock. */
   onCommitted(): void {
-    if (this.#parts.log.writtenBytes >= this.#dueBytes) this.look();
+    const { log, memtable } = this.#parts;
+    if (log.writtenBytes + memtable.copiedBytes >= this.#dueBytes) this.look();
   }
 
   /** Measures the disk, and frees the space that may no longer be held. */
@@ -108,7 +109,8 @@ export class DiskSpace {
     this.freeBytes = this.unusedBytes;
     this.hasGivenWay = false;
     if (!(options.replication || options.backup || this.#holds.export)) return;
-    this.#dueBytes = log.writtenBytes + segments.arenas.segmentBytes;
+    this.#dueBytes =
+      log.writtenBytes + this.#parts.memtable.copiedBytes + segments.arenas.segmentBytes;
     this.#deleteLog();
     this.#measureTables();
     this.freeBytes += this.#allHeldBytes;

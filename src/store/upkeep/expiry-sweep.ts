@@ -96,7 +96,7 @@ export class ExpirySweep {
     return dueMs;
   }
 
-  /** Patches change no expiry, so they do not count. Leaves the record's key in #query. */
+  /** Patches that keep the expiry do not count. Leaves the record's key in #query. */
   #isNewest(segment: Segment, offset: number, position: number): boolean {
     const query = this.#query;
     query.bytes = segment.bytes;

@@ -32,6 +32,7 @@ const REPLICA_WAIT_MS_MAX = 1000;
 export interface ThrottleParts {
   readonly options: Pick<StoreOptions, "clock" | "onSlowed">;
   readonly log: Pick<StoreParts["log"], "writtenBytes">;
+  readonly memtable: Pick<StoreParts["memtable"], "copiedBytes">;
   readonly lsm: Pick<StoreParts["lsm"], "debt" | "hasDamage" | "lacksRoom">;
   readonly segments: Pick<StoreParts["segments"], "allowedBytesPerMs" | "flushMs" | "stallCount">;
 }
@@ -61,6 +62,7 @@ export class Throttle {
   #lastLook: { readonly atMs: number; readonly writtenBytes: number; readonly waitedMs: number };
   /** The time at which a replica has paid for the frames that it has taken. */
   #paidAtMs = 0;
+  #paidCopiedBytes = 0;
   #slowedAtMs = 0;
   #reportedAtMs = Number.NEGATIVE_INFINITY;
   #isReported = false;
@@ -77,7 +79,7 @@ export class Throttle {
       bytesPerMs: () => (store.takesWrites() ? this.#sliceRate : Number.POSITIVE_INFINITY),
       isStrict: () => false,
     });
-    const { writtenBytes } = parts.log;
+    const writtenBytes = this.#writtenBytes;
     this.#committedBytes = writtenBytes;
     this.#lastLook = { atMs: clock.monotonicMs(), writtenBytes, waitedMs: 0 };
     // The last process may have left a debt.
@@ -92,6 +94,11 @@ export class Throttle {
 
   get waitedMs(): number {
     return this.commands.waitedMs + this.#slices.waitedMs;
+  }
+
+  /** An edit of a few bytes can leave a whole chunk to flush and to merge. */
+  get #writtenBytes(): number {
+    return this.#parts.log.writtenBytes + this.#parts.memtable.copiedBytes;
   }
 
   get #bytesPerMs(): number {
@@ -117,7 +124,7 @@ export class Throttle {
   }
 
   onCommitted(): void {
-    const { writtenBytes } = this.#parts.log;
+    const writtenBytes = this.#writtenBytes;
     const bytes = writtenBytes - this.#committedBytes - this.#sliceBytes;
     this.#committedBytes = writtenBytes;
     this.#sliceBytes = 0;
@@ -132,8 +139,10 @@ export class Throttle {
   }
 
   /** Called after a replica has appended frames. Returns the wait before the next ones. */
-  chargeReceived(bytes: number): Promise<void> | undefined {
-    const { options, segments } = this.#parts;
+  chargeReceived(frameBytes: number): Promise<void> | undefined {
+    const { options, segments, memtable } = this.#parts;
+    const bytes = frameBytes + memtable.copiedBytes - this.#paidCopiedBytes;
+    this.#paidCopiedBytes = memtable.copiedBytes;
     if (segments.flushMs < SLOW_FLUSH_MS) return undefined;
     const nowMs = options.clock.monotonicMs();
     const owedMs = Math.max(0, this.#paidAtMs - nowMs) + bytes / segments.allowedBytesPerMs;
@@ -159,12 +168,12 @@ export class Throttle {
 
   /** Called once a second. */
   look(): void {
-    const { log, lsm, options } = this.#parts;
+    const { lsm, options } = this.#parts;
     const last = this.#lastLook;
     const atMs = options.clock.monotonicMs();
     const { waitedMs } = this;
-    this.#lastLook = { atMs, writtenBytes: log.writtenBytes, waitedMs };
-    this.#pace.look(lsm.debt, (atMs - last.atMs) / 1000, log.writtenBytes - last.writtenBytes);
+    this.#lastLook = { atMs, writtenBytes: this.#writtenBytes, waitedMs };
+    this.#pace.look(lsm.debt, (atMs - last.atMs) / 1000, this.#writtenBytes - last.writtenBytes);
     if (waitedMs - last.waitedMs > (atMs - last.atMs) * SLOWED_SHARE) {
       this.#report(atMs, this.#cause, this.#slowedBytesPerSecond);
     } else if (this.#store.isReplica() && lsm.debt.pressure >= 1) {

@@ -9,7 +9,7 @@ import { SourceMoveDriver } from "../../../src/cluster/resharding/source-move-dr
 import { NO_CHAIN } from "../../../src/store/log/slot-moves.ts";
 import { slotOfKey } from "../../crash/store-session.ts";
 import { StoreFixture } from "../../store/store-support.ts";
-import { MODELLED_TYPES } from "../../store/types/collections/modelled-types.ts";
+import { MODELLED_TYPES, type TypeName } from "../../store/types/collections/modelled-types.ts";
 import { PatchCounts } from "../../support/patch-counts.ts";
 import { SimulatedClock } from "../../support/simulated-clock.ts";
 
@@ -76,16 +76,18 @@ test("slots that have left already are not moved again: nobody makes room for th
 });
 
 test.each([
-  ["begins again if its log has a patch", "piece", ["ask", "piece", "restart", "piece"]],
-  ["begins after a patch that is not committed yet", "ask", ["ask", "piece"]],
-])("a move %s", async (_, patchedAt, expected) => {
+  ["begins again if its log has a patch", "piece", ["ask", "piece", "restart", "piece"], "hash"],
+  ["begins again if its log has an edit", "piece", ["ask", "piece", "restart", "piece"], "string"],
+  ["begins after a patch that is not committed yet", "ask", ["ask", "piece"], "hash"],
+  ["begins after an edit that is not committed yet", "ask", ["ask", "piece"], "string"],
+])("a move %s", async (_, patchedAt, expected, type) => {
   using counts = new PatchCounts();
   const fixture = await StoreFixture.open();
   const { store } = fixture;
   const add = (names: number[]) => {
     store.select(Buffer.from("key"), 0, 3);
     const changes = names.map((name) => ({ name, value: "1" }));
-    MODELLED_TYPES.hash.change(store, new Map(), changes);
+    MODELLED_TYPES[type as TypeName].change(store, new Map(), changes);
   };
   await fixture.run(() => add([0, 1, 2]));
   const { promise: caughtUp, resolve } = Promise.withResolvers<void>();

@@ -232,7 +232,13 @@ test(
   () => {
     using counts = new PatchCounts();
     for (let at = 0; at < HELD_SEEDS; at++) PATCHES_SCENARIO.run(FIRST_PATCHES_SEED + at);
-    for (const name of ["replayed", "basesInTables", "loads", "evictions"] as const)
+    for (const name of [
+      "replayed",
+      "replayedEdits",
+      "basesInTables",
+      "loads",
+      "evictions",
+    ] as const)
       expect(counts[name], name).toBeGreaterThan(0);
   },
   TIMEOUT_MS,

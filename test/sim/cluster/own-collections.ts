@@ -1,5 +1,5 @@
 /**
- * Collections of all types that one simulated client alone uses, in long pipelines. Each write adds one element, and a read
+ * Collections of all types, and strings, that one simulated client alone uses, in long pipelines. Each write adds one element, and a read
  * has to show all of them. The keys are many, and strings fill segments beside them: a patch often finds its base in a table.
  *
  * A key is left for another one after a write without a known outcome, which may still run at any time.
@@ -39,6 +39,8 @@ const RANGE_WORK_EVERY = 32;
 
 const ADD_MEMBER = `redis.call('JSON.SET', KEYS[1], '$', '{}', 'NX')
 return redis.call('JSON.SET', KEYS[1], ARGV[1], ARGV[2])`;
+const PROLONG = `redis.call('APPEND', KEYS[1], ARGV[1])
+return redis.call('EXPIRE', KEYS[1], ARGV[2])`;
 /** The second layer outgrows the filter's record. */
 const FILTER_SETTINGS = ["CAPACITY", "5", "ERROR", "1e-9", "EXPANSION", "200"];
 
@@ -96,6 +98,11 @@ const TYPES: readonly CollectionType[] = [
     hasFalsePositives: true,
     elementsOf: (reply, sent) =>
       reply.flatMap((has, at) => (Number(has) === 1 ? [`${sent[at]}`] : [])),
+  },
+  {
+    add: (key, element, number) => ["EVAL", PROLONG, "1", key, `${element} `, `${1e9 + number}`],
+    read: (key) => ["MGET", key],
+    elementsOf: ([text]) => `${text ?? ""}`.split(" ").slice(0, -1),
   },
 ];
 

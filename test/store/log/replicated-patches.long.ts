@@ -219,7 +219,9 @@ for (let seed = FIRST_SEED; seed < FIRST_SEED + SEEDS; seed++) {
     for (const node of world.nodes) expect(checkOf(node.fileSystem).damage).toEqual([]);
     await world.failPower(POWER_FAILURES);
     expect(counts.written).toBeGreaterThan(STEPS / 4);
-    expect(Math.min(counts.basesInTables, counts.evictions)).toBeGreaterThan(0);
+    expect(Math.min(counts.basesInTables, counts.evictions, counts.replayedEdits)).toBeGreaterThan(
+      0,
+    );
     if (isDiskSlow) expect(counts.loads).toBeGreaterThan(0);
   });
 }

@@ -27,7 +27,13 @@ class Writers {
     const { clock, log, segments } = this;
     const options = { clock, onSlowed: (report?: SlowReport) => this.reports.push(report) };
     this.throttle = new Throttle(
-      { options, log, segments, lsm: this.lsm as ThrottleParts["lsm"] },
+      {
+        options,
+        log,
+        segments,
+        memtable: { copiedBytes: 0 },
+        lsm: this.lsm as ThrottleParts["lsm"],
+      },
       {
         takesWrites: () => !this.isReplica,
         isReplica: () => this.isReplica,

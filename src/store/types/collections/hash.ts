@@ -206,7 +206,13 @@ export class Hash extends NamedCollection {
     if (this.root === undefined) this.becomeLarge();
     const page = this.pages.change(this.hashed.number);
     if (before !== 0) this.#expiries.remove(this.root!, page, this.index);
-    const start = fieldValueAt(page.bytes, page.readString(page.bodyAt(this.index)));
+    const nameEnd = page.readString(page.bodyAt(this.index));
+    if (before !== 0 && expiry !== 0) {
+      page.setFieldExpiry(nameEnd, expiry);
+      this.#expiries.add(this.root!, page, this.index);
+      return;
+    }
+    const start = fieldValueAt(page.bytes, nameEnd);
     const size = page.readString(start) - start;
     copyBytes(page.bytes, start, start + size, storedValue, 0);
     const at = this.#beginField(size, expiry);

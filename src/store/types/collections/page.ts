@@ -163,6 +163,8 @@ export const fieldExpiryAt = (bytes: Uint8Array, at: number): number =>
 export const fieldValueAt = (bytes: Uint8Array, at: number): number =>
   hasExpiryAt(bytes, at) ? at + FIELD_EXPIRY_BYTES : at;
 
+const fieldExpiry = Buffer.alloc(FIELD_EXPIRY_BYTES);
+
 /** Writes the expiry behind a field's name, unless it is 0. Returns the offset of the value. */
 export const writeFieldExpiry = (target: Uint8Array, at: number, expiry: number): number => {
   if (expiry === 0) return at;
@@ -341,6 +343,13 @@ export class Page {
     if (this.operations.isComplete)
       this.operations.addWord(at - this.#start, word, wordAt(this.bytes, at));
     putWord(this.bytes, at, word);
+  }
+
+  /** Changes the expiry that follows a field's name at bytes[at]. REQUIRES: there is one, and `expiry` is not 0. */
+  setFieldExpiry(at: number, expiry: number): void {
+    writeFieldExpiry(fieldExpiry, 0, expiry);
+    this.setWord(at, wordAt(fieldExpiry, 0));
+    this.setWord(at + 4, wordAt(fieldExpiry, 4));
   }
 
   /** Writes a score at bytes[at], within a body. */

@@ -130,6 +130,14 @@ export class Strings {
     return takesAny && !isSame(staged) ? undefined : staged;
   }
 
+  /** Gives the found key a value that resembles its present one, and keeps its expiry. Logs only the difference if it can. */
+  replace(value: Uint8Array): void {
+    const found = this.#found;
+    if (this.isInline && this.#records.edits.replace(found, value)) return;
+    if (value.length === this.length) this.patch(true, 0, value, 0, value.length);
+    else this.put(value, 0, value.length, found.expiry);
+  }
+
   /**
    * Overwrites the selected key's value from `offset` with source[start, end), zeros in a gap; keeps the expiry.
    * `exists` is the result of the last find(). Returns the new length.

@@ -2,17 +2,24 @@
  * Values by key, whatever their length.
  *
  * A value of at most CHUNK_BYTES is one VALUE record. A longer one is a CHUNKED record (length, version) and one
- * CHUNK record per CHUNK_BYTES, so that changing a bit rewrites a chunk, not the value (base/record/record.ts). A chunk
+ * CHUNK record per CHUNK_BYTES, so that changing a bit edits a chunk, not the value (base/record/record.ts). A chunk
  * that is absent, or shorter than its place, stands for zeros. A value longer than SYNC_BYTES_MAX is staged by
  * a job over several turns, before the unit that makes it visible runs. So a value of 100 MB stalls no other client.
  */
 
 import { assert } from "../../../base/assert.ts";
 import { copyBytes, uint48At } from "../../../base/bytes/bytes.ts";
-import { CHUNK_BYTES, CHUNKED_VALUE_BYTES, RecordType } from "../../../base/record/record.ts";
+import {
+  CHUNK_BYTES,
+  CHUNKED_VALUE_BYTES,
+  LOST_CHUNK_BYTES,
+  RecordType,
+} from "../../../base/record/record.ts";
+import { Refusal } from "../../../base/reply-errors.ts";
 import { namedVersion } from "../../../lsm/keys/chunk-filter.ts";
 import { isLiveType, RecordView } from "../../../lsm/keys/order-key.ts";
 import type { UnnamedValue } from "../../log/orphaned-chunks.ts";
+import { WHOLE_BYTES_MAX } from "../../records/edits.ts";
 import { refuseLongKey } from "../../records/long-keys.ts";
 import type { Records } from "../../records/records.ts";
 import { type FurtherKeys, type KeyGuard, KeyGuards } from "../../units/key-guards.ts";
@@ -22,6 +29,10 @@ export const SYNC_BYTES_MAX = 1 << 20;
 /** Unused chunks that one unit empties. With the longest key they fit a segment of any size. */
 const EMPTIED_PER_UNIT = 8;
 const NO_BYTES = Buffer.alloc(0);
+const ONE_ZERO = Buffer.alloc(1);
+const LOST_CHUNK = new Refusal(
+  "ERR data on the disk is damaged: a change of this key was lost. Delete the key, or restore it from a copy",
+);
 const TWO_32 = 0x1_0000_0000;
 
 /** Bytes [from, to) of a value. */
@@ -50,6 +61,7 @@ export class Values {
   readonly #records: Records;
   readonly #effects: ValueEffects;
   readonly #chunk = Buffer.alloc(CHUNK_BYTES);
+  readonly #zeros = new RecordView();
   /** Large values that are being read or written. */
   readonly guards: KeyGuards;
 
@@ -113,7 +125,7 @@ export class Values {
     if (found.type === RecordType.VALUE)
       return found.bytes.subarray(found.valueStart + from, found.valueStart + to);
     const version = uint48At(found.bytes, found.valueStart + 6);
-    const part = this.#records.parts.find(version, Math.floor(from / CHUNK_BYTES));
+    const part = this.#findChunk(version, Math.floor(from / CHUNK_BYTES));
     this.#records.parts.selectKey();
     const length = to - from;
     if (part === undefined) return spare.subarray(0, length).fill(0);
@@ -139,34 +151,37 @@ export class Values {
     const expiry = found === undefined ? 0 : found.expiry;
     const length = Math.max(oldLength, offset + end - start);
     const isSmall = found === undefined || found.type === RecordType.VALUE;
-    if (isSmall) {
-      // At most CHUNK_BYTES: all of it fits the scratch chunk.
-      this.#chunk.fill(0);
-      if (found !== undefined) {
-        copyBytes(found.bytes, found.valueStart, found.valueEnd, this.#chunk, 0);
-      }
-      if (length <= CHUNK_BYTES) {
-        copyBytes(source, start, end, this.#chunk, offset);
-        if (this.#mayChangeInPlace(oldLength, length))
-          this.#records.put(RecordType.VALUE, this.#chunk, length, expiry);
-        else this.#records.append(RecordType.VALUE, 0, this.#chunk, 0, length, expiry);
-        return length;
-      }
+    if (isSmall && length <= CHUNK_BYTES) {
+      this.#overwrite(found, length, offset, source, start, end);
+      return length;
     }
     const version = isSmall
       ? this.#records.nextSequence
       : uint48At(found.bytes, found.valueStart + 6);
     if (isSmall && oldLength > 0) {
-      this.#appendChunk(version, 0, this.#chunk, 0, oldLength);
+      this.#appendChunk(version, 0, found!.bytes, found!.valueStart, found!.valueEnd);
     }
-    this.#patchChunks(version, offset, source, start, end);
+    const stop = offset + end - start;
+    for (let position = offset; position < stop; ) {
+      const index = Math.floor(position / CHUNK_BYTES);
+      const from = position - index * CHUNK_BYTES;
+      const to = Math.min(CHUNK_BYTES, stop - index * CHUNK_BYTES);
+      const at = start + position - offset;
+      const chunk = this.#findChunk(version, index);
+      const chunkLength = this.#lengthOfChunk(chunk, to, (index + 1) * CHUNK_BYTES <= oldLength);
+      this.#overwrite(chunk, chunkLength, from, source, at, at + to - from);
+      position += to - from;
+    }
     this.#nameChunks(version, length, expiry);
     return length;
   }
 
   /** Changes the expiry of the selected key; 0 removes it. `found` shows its record. */
   setExpiry(found: RecordView, expiry: number): void {
-    const { type, bytes, valueStart, valueEnd } = found;
+    if (!this.#records.edits.setExpiry(found, expiry)) this.#rewrite(found, expiry);
+  }
+
+  #rewrite({ type, bytes, valueStart, valueEnd }: RecordView, expiry: number): void {
     this.#records.append(type, 0, bytes, valueStart, valueEnd, expiry);
   }
 
@@ -183,7 +198,7 @@ export class Values {
       if (exists && namedVersion(found) >= version) return;
       isExposed = exists && found.type === RecordType.CHUNKED;
       if (isExposed) this.#emptyChunks(version, index, Math.min(count, index + EMPTIED_PER_UNIT));
-      else if (exists) this.setExpiry(found, found.expiry);
+      else if (exists) this.#rewrite(found, found.expiry);
       else this.#records.append(RecordType.TOMBSTONE, 0, NO_BYTES, 0, 0, 0);
     };
     do {
@@ -208,44 +223,55 @@ export class Values {
     return this.guards.begin(keys, space, further);
   }
 
-  #patchChunks(
-    version: number,
+  /** Returns the length for a chunk that is written up to `to`. Each growth may copy it. Zeros after the value's end are never read. */
+  #lengthOfChunk(chunk: RecordView | undefined, to: number, isInner: boolean): number {
+    const old = chunk === undefined ? 0 : chunk.valueEnd - chunk.valueStart;
+    if (to <= old || this.#records.unitBytes <= CHUNK_BYTES) return Math.max(old, to);
+    if (isInner && to > WHOLE_BYTES_MAX && this.#records.edits.allowImage()) return CHUNK_BYTES;
+    return old > 0 ? Math.min(CHUNK_BYTES, 2 * to) : to;
+  }
+
+  /** As Edits.overwrite(), for the selected key or chunk, which need not exist. Writes the whole record if it must. */
+  // biome-ignore lint/complexity/useMaxParams: as Records.append().
+  #overwrite(
+    found: RecordView | undefined,
+    length: number,
     offset: number,
     source: Uint8Array,
     start: number,
     end: number,
   ): void {
-    const stop = offset + end - start;
-    for (let position = offset; position < stop; ) {
-      const index = Math.floor(position / CHUNK_BYTES);
-      const from = position - index * CHUNK_BYTES;
-      const to = Math.min(CHUNK_BYTES, stop - index * CHUNK_BYTES);
-      const old = this.#loadChunk(version, index);
-      const at = start + position - offset;
-      copyBytes(source, at, at + to - from, this.#chunk, from);
-      // A long unit that keeps lengthening a chunk would hold it again each time. Zeros after the value's end are never read.
-      const isGrowing = to > old && old > 0 && this.#records.unitBytes > CHUNK_BYTES;
-      const length = isGrowing ? Math.min(CHUNK_BYTES, 2 * to) : Math.max(old, to);
-      if (this.#mayChangeInPlace(old, length))
-        this.#records.parts.putChunk(version, index, this.#chunk, length);
-      else this.#appendChunk(version, index, this.#chunk, 0, length);
-      position += to - from;
-    }
+    const records = this.#records;
+    const type = records.query.subKeyEnd === 0 ? RecordType.VALUE : RecordType.CHUNK;
+    const base = found ?? this.#beginZeros(type, length - (end - start));
+    if (base !== undefined && records.edits.overwrite(base, length, offset, source, start, end))
+      return;
+    const value = this.#chunk;
+    const expiry = base?.expiry ?? 0;
+    const old = base === undefined ? 0 : base.valueEnd - base.valueStart;
+    if (base !== undefined) copyBytes(base.bytes, base.valueStart, base.valueEnd, value, 0);
+    value.fill(0, old, length);
+    copyBytes(source, start, end, value, offset);
+    // A transaction then has the record once, however often it changes it.
+    if (records.hasWrites && length === old && length > 0) records.put(type, value, length, expiry);
+    else records.append(type, 0, value, 0, length, expiry);
   }
 
-  /** Without this, each SETBIT of a transaction would add a whole chunk to its unit. */
-  #mayChangeInPlace(oldLength: number, length: number): boolean {
-    return this.#records.hasWrites && length === oldLength && length > 0;
+  /** Writes a base for an edit of the selection, if that keeps many zeros out of the log. */
+  #beginZeros(type: number, zeroCount: number): RecordView | undefined {
+    const records = this.#records;
+    if (zeroCount <= WHOLE_BYTES_MAX || !records.edits.allowImage()) return undefined;
+    records.append(type, 0, ONE_ZERO, 0, 1, 0);
+    records.find(this.#zeros);
+    return this.#zeros;
   }
 
-  /** Fills the scratch chunk with the stored bytes, then zeros. Returns the stored length. */
-  #loadChunk(version: number, index: number): number {
-    this.#chunk.fill(0);
-    const part = this.#records.parts.find(version, index);
-    if (part === undefined) return 0;
-    const { bytes, valueStart, valueEnd } = part;
-    copyBytes(bytes, valueStart, valueEnd, this.#chunk, 0);
-    return valueEnd - valueStart;
+  /** Selects a chunk, and returns it as KeyParts.find() does. */
+  #findChunk(version: number, index: number): RecordView | undefined {
+    const chunk = this.#records.parts.find(version, index);
+    if (chunk !== undefined && chunk.valueEnd - chunk.valueStart === LOST_CHUNK_BYTES)
+      throw LOST_CHUNK;
+    return chunk;
   }
 
   #readChunk(
@@ -255,7 +281,7 @@ export class Values {
     at: number,
   ): void {
     const { from, to } = range;
-    const part = this.#records.parts.find(chunk.version, chunk.index);
+    const part = this.#findChunk(chunk.version, chunk.index);
     let stored = 0;
     if (part !== undefined) {
       const { bytes, valueStart, valueEnd } = part;

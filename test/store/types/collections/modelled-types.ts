@@ -1,4 +1,4 @@
-/** The five types of collections beside a model: a Map of names and values. The names of a list and a stream keep their order. */
+/** The five types of collections, and strings, beside a model: a Map of names and values. The names of a list and a stream keep their order. */
 
 import type { Store } from "../../../../src/store/store.ts";
 import { MS } from "../../../../src/store/types/streams/keys.ts";
@@ -157,5 +157,25 @@ const stream: ModelledType = {
   linesOf: pairs,
 };
 
-export const MODELLED_TYPES = { hash, set, sortedSet, list, stream };
+const CELL_BYTES = 80;
+
+/** Each name has a cell of the string. Zeros stand for no value. */
+const string: ModelledType = {
+  change(store, elements, changes) {
+    for (const { name, value } of changes.slice(0, 4)) {
+      const cell = (value ?? "").slice(0, CELL_BYTES - 1);
+      store.strings.patch(store.find(), name * CELL_BYTES, ...whole(cell.padEnd(CELL_BYTES, "\0")));
+      if (value !== undefined) elements.set(`${name}`, cell);
+      else elements.delete(`${name}`);
+    }
+    return true;
+  },
+  read(store) {
+    const cells = `${store.find() ? store.strings.copy() : ""}`.matchAll(/[^\0]+/g);
+    return Array.from(cells, (cell) => `${cell.index / CELL_BYTES}=${cell[0]}`).sort();
+  },
+  linesOf: sortedPairs,
+};
+
+export const MODELLED_TYPES = { hash, set, sortedSet, list, stream, string };
 export type TypeName = keyof typeof MODELLED_TYPES;
