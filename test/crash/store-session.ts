@@ -6,6 +6,7 @@
 
 import { MemoryAccount } from "../../src/base/memory/memory-account.ts";
 import { Refusal } from "../../src/base/reply-errors.ts";
+import { SYSTEM_DATABASE } from "../../src/base/slots/database.ts";
 import { slotOf } from "../../src/base/slots/slot.ts";
 import type { InlineExecutor } from "../../src/lsm/worker/storage-executor.ts";
 import { openIndexes } from "../../src/search/index/indexes.ts";
@@ -134,7 +135,7 @@ export class StoreSession {
     const work = new UnitWork();
     for (;;) {
       store.beginBatch();
-      store.beginUnit(work);
+      this.#beginUnit(work);
       try {
         const changes = action();
         if (store.unitBytes > store.log.unitBytesMax) StoreSession.wideUnits++;
@@ -162,7 +163,7 @@ export class StoreSession {
     for (;;) {
       store.beginBatch();
       store.held.take();
-      store.beginUnit(work);
+      this.#beginUnit(work);
       try {
         const changes = await this.#runSlices(actions);
         if (!isKept) throw new Refusal("ERR killed");
@@ -179,6 +180,12 @@ export class StoreSession {
         await (error === PREPARING ? work.finish() : store.resolve(error));
       }
     }
+  }
+
+  #beginUnit(work: UnitWork): void {
+    // A sweep of indexes leaves its database selected. In a server the dispatcher selects the client's.
+    if (this.store.space === SYSTEM_DATABASE) this.store.database = 0;
+    this.store.beginUnit(work);
   }
 
   /** Between two slices syncs and flushes end, and whatever would close a frame is tried. */
