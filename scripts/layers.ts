@@ -59,7 +59,8 @@ const LAYOUT: Layout = {
       "keyspace",
       "slots directory",
       "upkeep",
-      "check repair",
+      "check",
+      "repair",
     ],
     search: [
       "shared",

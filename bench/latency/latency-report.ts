@@ -101,5 +101,16 @@ export function latencyBudgets(
           isDisturbed: isDisturbed(row) || isDisturbed(peer),
         }));
     });
-  return rows.filter(({ server }) => server === target).flatMap(checksOf);
+  const checks = rows.filter(({ server }) => server === target).flatMap(checksOf);
+  return [...checks, ...scrubBudgets(rows)];
+}
+
+function scrubBudgets(rows: readonly LatencyRow[]): BudgetCheck[] {
+  const [off, on] = rows.filter(({ part }) => part === "scrub");
+  if (off === undefined || on === undefined) return [];
+  return (["p99 of reads", "p99 of writes"] as const).map((name) => ({
+    ...atMost(`scrub: ${name} against none`, FIGURES[name](on) / FIGURES[name](off), 1.1),
+    unit: "x",
+    isDisturbed: isDisturbed(on) || isDisturbed(off),
+  }));
 }

@@ -28,6 +28,7 @@ import { latencyBudgets } from "./latency-report.ts";
 import type { LatencyRun } from "./latency-run.ts";
 import { setParts, standaloneParts } from "./mixed-parts.ts";
 import { percentileChart } from "./percentile-chart.ts";
+import { scrubPart } from "./scrub-part.ts";
 
 const FULL = {
   rounds: 5,
@@ -99,6 +100,7 @@ Parts with ${GETS_PER_SECOND} GETs a second, for as long as other work takes:
     backfill   FT.CREATE on the users' hashes
 
 Only if it is named:
+  scrub        the part everysec with the scrub off, and at 4 MiB a second. Fails if a SCRUB uses the block cache.
   growth       stock ioredis writes six types through all nodes of a plain set at its defaults: 6 GB in 20 minutes.
                Then kill -9 of the primary, and every acknowledged write is read back.
 
@@ -147,6 +149,7 @@ async function runParts(run: LatencyRun, parts: readonly string[]) {
   await stage(["everysec", "restart"], (chosen) => standaloneParts(run, "everysec", chosen));
   await stage(["always"], (chosen) => standaloneParts(run, "always", chosen));
   await stage(BESIDE_PARTS, (chosen) => besideParts(run, chosen));
+  await stage(["scrub"], () => scrubPart(run));
   await stage(["load"], () => loadPart(run));
   await stage(["set", "failover"], (chosen) => setParts(run, chosen));
   return await stage(["growth"], () => growthPart(run));
@@ -201,7 +204,7 @@ export const latencyCommand = benchmarkCommand("latency", { maxmemory: "1gb" })
   .option(
     "--only <parts>",
     `see below (default: ${DEFAULT_PARTS})`,
-    words([...DEFAULT_PARTS, ...Object.values(ALIASES).flat(), "growth"]),
+    words([...DEFAULT_PARTS, ...Object.values(ALIASES).flat(), "scrub", "growth"]),
   )
   .option("--before <checkout>", "measure dkv of this checkout too, except in the part growth")
   .option("--growth-maxmemory <size>", "maxmemory of each node in the part growth", "6gb")

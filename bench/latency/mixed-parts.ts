@@ -15,7 +15,7 @@ function prepare({ generator, options }: LatencyRun, seconds: number, seed: numb
   return generator.prepare({ kind: "mixed", rate, users, connections, seconds, seed });
 }
 
-async function steadyRound(run: LatencyRun, server: ServerProcess, round: number) {
+export async function steadyRound(run: LatencyRun, server: ServerProcess, round: number) {
   if (round === 0) {
     await prepare(run, run.options.warmSeconds, -1);
     await run.generator.run(server.port);

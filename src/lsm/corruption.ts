@@ -2,7 +2,7 @@
  * Knows whether the tables are corrupt. A reader that meets damage only makes its table a suspect; the Worker then reads all of it.
  *
  *     suspect ──► verified ─┬─► sound: merges take the table again
- *                           └─► corrupt, until the table is gone or a later read finds it sound
+ *                           └─► corrupt, until the table is rebuilt or gone, or a later read finds it sound
  *
  * Empty files beside the tables keep this across restarts. They need no block, and a copy that replaces the tables removes them.
  *
@@ -28,12 +28,19 @@ export function markedIdOf(name: string): number | undefined {
   return name.endsWith(CORRUPT_SUFFIX) ? tableIdOf(basename(name, CORRUPT_SUFFIX)) : undefined;
 }
 
+/** A table whose damage has stopped a merge. */
+interface Obstacle {
+  readonly failureCount: number;
+  /** Until merges take it again; infinite unless its checksums have proved right. */
+  leftSeconds: number;
+}
+
 export class Corruption {
   readonly #options: LsmOptions;
   readonly #tables: TableStore;
-  readonly #onSound: (tableId: number) => void;
   /** Corrupt tables by id; false for one that is to be verified again. */
   readonly #corrupt = new Map<number, boolean>();
+  readonly #obstacles = new Map<number, Obstacle>();
   /** Paths of marks that the disk had no room for. */
   readonly #unwritten = new Set<string>();
   readonly #lostPath: string;
@@ -41,14 +48,15 @@ export class Corruption {
   /** The time for which some table has been corrupt. */
   #corruptSeconds = 0;
   hasLostKeys: boolean;
+  /** Damaged files that have been written again or have gone, since the store was opened. */
+  repairCount = 0;
   /** Undefined unless a table is being read. Never rejects. */
   running: Promise<void> | undefined = undefined;
 
-  constructor(options: LsmOptions, tables: TableStore, onSound: (tableId: number) => void) {
+  constructor(options: LsmOptions, tables: TableStore) {
     const { fileSystem, directory } = options;
     this.#options = options;
     this.#tables = tables;
-    this.#onSound = onSound;
     this.#lostPath = `${directory}/${LOST_MARK}`;
     const names = fileSystem.list(directory);
     this.hasLostKeys = names.includes(LOST_MARK);
@@ -69,6 +77,32 @@ export class Corruption {
 
   get tableCount(): number {
     return this.#corrupt.size;
+  }
+
+  /** The corrupt tables that no merge has failed to read. */
+  get rebuildableIds(): number[] {
+    return [...this.#corrupt.keys()].filter((id) => this.#corrupt.get(id) && !this.isBlocked(id));
+  }
+
+  get blocksMerges(): boolean {
+    return this.#obstacles.values().some(({ leftSeconds }) => leftSeconds > 0);
+  }
+
+  isBlocked(id: number): boolean {
+    return (this.#obstacles.get(id)?.leftSeconds ?? 0) > 0;
+  }
+
+  /** Keeps a table out of merges until it is found sound. */
+  block(id: number): void {
+    const failureCount = (this.#obstacles.get(id)?.failureCount ?? 0) + 1;
+    this.#obstacles.set(id, { failureCount, leftSeconds: Number.POSITIVE_INFINITY });
+  }
+
+  /** The content may be wrong under right checksums, so the pause grows with each failed merge. */
+  #pardon(id: number): void {
+    const obstacle = this.#obstacles.get(id);
+    if (obstacle?.leftSeconds !== Number.POSITIVE_INFINITY) return;
+    obstacle.leftSeconds = REVIEW_SECONDS_MIN * (2 ** (obstacle.failureCount - 1) - 1);
   }
 
   /** True if no table is being read, and no suspect waits for that. */
@@ -92,10 +126,16 @@ export class Corruption {
   /** Called once a second. */
   maintain(): void {
     if (this.#isClosed) return;
+    const { handles } = this.#tables.version;
+    for (const [id, obstacle] of this.#obstacles) {
+      obstacle.leftSeconds--;
+      if (!handles.has(id)) this.#obstacles.delete(id);
+    }
     try {
       for (const path of [...this.#unwritten]) this.#mark(path);
-      for (const id of this.#corrupt.keys())
-        if (!this.#tables.version.handles.has(id)) this.#clear(id);
+      const gone = [...this.#corrupt.keys()].filter((id) => !handles.has(id));
+      for (const id of gone) this.#clear(id);
+      this.repairCount += gone.length;
     } catch (error) {
       this.#options.onError(error as Error);
     }
@@ -114,6 +154,23 @@ export class Corruption {
       const damage = await this.#verify(table, start, end);
       if (damage !== undefined) this.suspect(damage.path);
     });
+  }
+
+  /** Begins to verify the manifest, and replaces a damaged one. Without room, the next edit does that. REQUIRES: isIdle. */
+  scrubManifest(): void {
+    const tables = this.#tables;
+    const edit = { added: [], removed: [] };
+    this.#start(async () => {
+      if (await tables.verifyManifest()) return;
+      this.noteRepair("the manifest", this.#options.directory);
+      await tables.apply(() => (tables.hasRoomFor(edit) ? edit : undefined));
+    });
+  }
+
+  noteRepair(name: string, path: string): void {
+    const message = `${name} was damaged, and is written again from memory. Check the disk`;
+    this.#options.onDamage?.(new CorruptionError(message, { path }));
+    this.repairCount++;
   }
 
   /** Returns a promise if a table is still being read. */
@@ -147,7 +204,7 @@ export class Corruption {
     const damage = await this.#verify(table, 0, table.bytes);
     if (damage === undefined) {
       this.#clear(table.id);
-      this.#onSound(table.id);
+      this.#pardon(table.id);
       return;
     }
     this.#options.onDamage?.(damage);

@@ -133,7 +133,7 @@ export class Lsm {
     );
     this.#baseCounts = countsOf(this.#tables.state);
     this.#deletions.setCommitted(this.#tables.state.rangeDeletions);
-    this.corruption = new Corruption(options, this.#tables, (id) => this.#compactor.pardon(id));
+    this.corruption = new Corruption(options, this.#tables);
     this.recount = new Recount(options, this.#tables, this.corruption);
     const onDamage = (error: CorruptionError) => this.noteDamage(error);
     this.sweeps = new TableSweeps({ ...options, onDamage }, this.#tuning, this.#tables);
@@ -149,6 +149,7 @@ export class Lsm {
       debt: this.debt,
       burst: this.#burst,
       farParts: this.farParts,
+      corruption: this.corruption,
       tables: this.#tables,
       deletions: this.#deletions,
       ...options,
@@ -176,8 +177,13 @@ export class Lsm {
 
   /** Removes stray files and starts merges. REQUIRES: the log is known to follow the tables. */
   begin(): void {
-    this.#tables.begin();
+    this.#beginTables();
     this.#compactor.schedule();
+  }
+
+  #beginTables(): void {
+    this.recount.mark();
+    this.#tables.begin();
   }
 
   /** The error for a log that does not follow the tables, if the manifest has lost its last edit. */
@@ -212,7 +218,7 @@ export class Lsm {
 
   /** Whether merges have met a damaged table, which they now leave out. */
   get hasDamage(): boolean {
-    return this.#compactor.hasDamage;
+    return this.corruption.blocksMerges;
   }
 
   /** Reports damage that work in the background has met, and has its table verified. */
@@ -438,7 +444,7 @@ export class Lsm {
     assert(sources.length > 0, "a flush has sources");
     const flushedSequence = this.#endOf(sources);
     // Recovery flushes a log that is longer than memory. Stray files may have the ids of the new tables.
-    this.#tables.begin();
+    this.#beginTables();
     const { state } = this.#tables;
     const release = this.#tables.retain(state.levels.flat());
     this.#flushing = true;

@@ -52,7 +52,13 @@ export class Recount {
     this.#tables = tables;
     this.#corruption = corruption;
     this.#path = `${options.directory}/${RECOUNT_MARK}`;
-    this.#round = options.fileSystem.exists(this.#path) ? new Round(0) : undefined;
+    const isDue = tables.hasGuessedCounts || options.fileSystem.exists(this.#path);
+    this.#round = isDue ? new Round(0) : undefined;
+  }
+
+  /** True while the manifest's counts may be wrong. */
+  get isDue(): boolean {
+    return this.#round !== undefined;
   }
 
   /** True if only a flush lets the recount continue. */
@@ -67,6 +73,12 @@ export class Recount {
   noteGuess(sequence: number): void {
     this.#round?.cancelled.fill(1);
     this.#round = new Round(Math.max(sequence, this.#round?.sequence ?? 0));
+    this.mark();
+  }
+
+  /** Tells the next start of a recount that is due. Called before the manifest of a copy is replaced, too. */
+  mark(): void {
+    if (!this.isDue || this.#options.fileSystem.exists(this.#path)) return;
     try {
       this.#options.fileSystem.open(this.#path, "create").close();
     } catch (error) {

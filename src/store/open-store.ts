@@ -21,7 +21,7 @@ import { Log } from "../wal/log.ts";
 import { markedIndex } from "../wal/log-marks.ts";
 import { type Arena, ArenaPool } from "../wal/segment.ts";
 import { finishInstallation } from "./directory/checkpoint-staging.ts";
-import { openIdentity, raiseFormat } from "./directory/identity.ts";
+import { KeptIdentity, openIdentity } from "./directory/identity.ts";
 import { refuseUnfinishedRestore } from "./directory/restore-marker.ts";
 import { CommitPipeline } from "./log/commit-pipeline.ts";
 import { DatabaseSpaces, SPACES_KEY } from "./log/database-spaces.ts";
@@ -78,7 +78,7 @@ interface Closable {
 async function openParts(options: OpeningOptions, opened: Closable[]): Promise<OpenedStore> {
   const { fileSystem, directory, clock, slotHash = "crc32" } = options;
   const walDirectory = `${directory}/wal`;
-  const seed = prepareDirectory(options, slotHash);
+  const { seed, identity } = prepareDirectory(options, slotHash);
 
   let log: Log | undefined;
   let pipeline: CommitPipeline | undefined;
@@ -97,7 +97,7 @@ async function openParts(options: OpeningOptions, opened: Closable[]): Promise<O
   const slotMoves = await slotMovesOf(lsm, seed);
   const data = { lsm, memtable, counts, seed, slotMoves, ...(await systemStateOf(lsm, seed)) };
   const replay = new Replay({
-    ...{ ...data, applyEntry, lostRoot: LOST_ROOT },
+    ...{ ...data, applyEntry, lostRoot: LOST_ROOT, isStarting: () => store === undefined },
     onLost: (message) => lsm.corruption.noteLoss(new CorruptionError(message, { path: directory })),
   });
   const deletions: number[] = [];
@@ -119,7 +119,7 @@ async function openParts(options: OpeningOptions, opened: Closable[]): Promise<O
   });
   if (recovered.cutBytes > 0) options.onLogCut?.(recovered.cutBytes, recovered.position.nextIndex);
   const onFormat = (format: number) => {
-    raiseFormat(fileSystem, directory, format);
+    identity.raiseFormat(format);
     lsm.layout.follow(format);
   };
   log = new Log(fileSystem, walDirectory, {
@@ -151,7 +151,7 @@ async function openParts(options: OpeningOptions, opened: Closable[]): Promise<O
   segments.bind(log, pipeline);
   replica?.bind(pipeline, options.replication!.retainBytesMax);
   const wideUnits = new WideUnits(log, segments, options);
-  const own = { applyEntry, slotHash, replay, log, pipeline, segments, options, replica };
+  const own = { applyEntry, slotHash, identity, replay, log, pipeline, segments, options, replica };
   const parts = { ...data, ...own, wideUnits, derived: new DerivedMemory(options.account) };
   store = new Store(parts, options.openIndexes);
   return { store, parts, recovery: summaryOf(recovered, replay.records) };
@@ -292,18 +292,19 @@ function recoveryTarget(
   };
 }
 
-/** Makes what is missing of the directory, durably; returns its seed. */
+/** Makes what is missing of the directory, durably. */
 function prepareDirectory(
   { fileSystem, directory, random, isRestoring }: StoreOptions,
   slotHash: SlotHash,
-): HashSeed {
+): Pick<StoreParts, "seed" | "identity"> {
   if (isRestoring !== true) refuseUnfinishedRestore(fileSystem, directory);
   for (const path of [directory, `${directory}/wal`, `${directory}/tables`])
     fileSystem.makeDirectory(path);
   finishInstallation(fileSystem, directory);
-  const { hashSeed } = openIdentity(fileSystem, directory, random, slotHash);
+  const stored = openIdentity(fileSystem, directory, random, slotHash);
   fileSystem.syncDirectory(directory);
-  return { low: hashSeed[0], high: hashSeed[1] };
+  const [low, high] = stored.hashSeed;
+  return { seed: { low, high }, identity: new KeptIdentity(fileSystem, directory, stored) };
 }
 
 /** Recovery has synced the log, and so the deletions that it found. */

@@ -7,6 +7,7 @@ import type { SlotHash } from "../base/slots/slot.ts";
 import type { Lsm } from "../lsm/lsm.ts";
 import type { Memtable } from "../lsm/memtable/memtable.ts";
 import type { Log } from "../wal/log.ts";
+import type { KeptIdentity } from "./directory/identity.ts";
 import type { CommitPipeline } from "./log/commit-pipeline.ts";
 import type { DatabaseSpaces } from "./log/database-spaces.ts";
 import type { FeedSources } from "./log/feed-sources.ts";
@@ -32,6 +33,7 @@ export interface StoreParts {
   readonly feedSources: FeedSources;
   readonly replay: Replay;
   readonly applyEntry: ApplyEntry;
+  readonly identity: KeptIdentity;
   readonly seed: HashSeed;
   readonly slotHash: SlotHash;
   readonly options: StoreOptions;

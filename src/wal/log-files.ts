@@ -9,6 +9,7 @@
  */
 
 import type { FileSystem } from "../base/disk/file-system.ts";
+import { removeIfPresent } from "../base/disk/whole-files.ts";
 import { DiskFullError } from "../base/errors.ts";
 import type { EpochRuns } from "./epoch-runs.ts";
 import { moveSynced } from "./log-marks.ts";
@@ -159,7 +160,7 @@ export class LogFiles {
   #delete(count: number, wasToBeKept: boolean): void {
     const { firstIndex } = this.segments[count]!;
     const doomed = this.segments.splice(0, count);
-    for (const old of doomed) this.#fileSystem.remove(old.file.path);
+    for (const old of doomed) removeIfPresent(this.#fileSystem, old.file.path);
     this.#deleted.push(...doomed);
     this.syncs.hasRemovedNames = true;
     this.closeDeleted();
@@ -173,7 +174,7 @@ export class LogFiles {
   removeBehind(count: number): readonly Segment[] {
     const removed = this.segments.splice(count);
     for (const segment of removed.toReversed()) {
-      this.#fileSystem.remove(segment.file.path);
+      removeIfPresent(this.#fileSystem, segment.file.path);
       this.#fileSystem.syncDirectory(this.#directory);
       segment.closeFile();
     }

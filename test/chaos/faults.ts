@@ -166,11 +166,12 @@ async function shunWriter(lab: Lab): Promise<void> {
   await setPriority("100");
 }
 
-/** All nodes of a set get COMPACT, and one dies meanwhile. A node that is down or of an older release does not take it. */
+/** All nodes of a set get SCRUB and COMPACT, and one dies meanwhile. A node that is down or of an older release does not take it. */
 async function killCompacting(lab: Lab): Promise<void> {
   const { writer, replicas } = await lab.membersOf(lab.anySet());
   const nodes = [writer, ...replicas];
-  await Promise.allSettled(nodes.map((node) => command(node, "COMPACT")));
+  for (const name of ["SCRUB", "COMPACT"])
+    await Promise.allSettled(nodes.map((node) => command(node, name)));
   await lab.hold(500, 2500);
   await lab.random.pick(nodes).process.kill();
   await lab.hold(...RESTART_MS);

@@ -196,6 +196,8 @@ describe("concernsOf", () => {
     [having({ dataBytes: 85, dataLimitBytes: 100 }), "is near `max-data`"],
     [having({ diskHealth: "stalled" }), "has a stalled disk"],
     [having({ diskHealth: "corrupt" }), "has corrupt data"],
+    [having({ repairedFiles: 2 }), "has repaired damaged files: 2 files"],
+    [having({ scrubPercent: 0 }), "verifies its files: 0 %"],
     [having({ writePressure: 0.2 }), "slows writes down"],
     [having({ isRestartingMove: true }), "started a move of slots again"],
     [having({ internalErrors: 2 }), "2 internal errors"],

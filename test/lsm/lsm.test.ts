@@ -474,35 +474,28 @@ describe("Lsm", () => {
 
   test("a Worker's error arrives as the class it was", async () => {
     const executor = await WorkerExecutor.start(2 ** 30, 100);
-    const job = executor.run({
-      kind: "sweep",
-      directory: newDirectory(),
-      tables: [
-        {
-          isFirst: true,
-          table: {
-            id: 1,
-            bytes: 1,
-            recordCount: 1,
-            tombstoneCount: 0,
-            minPosition: 0,
-            maxPosition: 0,
-            minSequence: 0,
-            maxSequence: 0,
-            cleanSequence: 0,
-            expiringCount: 0,
-            expiryQuantiles: [],
-          },
-        },
-      ],
-      clockMs: 0,
-      keysMax: 1,
-      groupBlocks: 1,
-    });
-    expect(await job.catch((error: Error) => error)).toMatchObject({
-      name: "DiskError",
-      message: expect.stringContaining("000001.table"),
-    });
+    const directory = newDirectory();
+    const table = {
+      id: 1,
+      bytes: 1000,
+      recordCount: 1,
+      tombstoneCount: 0,
+      minPosition: 0,
+      maxPosition: 0,
+      minSequence: 0,
+      maxSequence: 0,
+      cleanSequence: 0,
+      expiringCount: 0,
+      expiryQuantiles: [],
+    };
+    const fail = () =>
+      executor
+        .run({ kind: "verify", directory, table, isSuspect: false, start: 0, end: 1 })
+        .catch((error: Error) => error);
+    const message = expect.stringContaining("000001.table");
+    expect(await fail()).toMatchObject({ name: "CorruptionError", message });
+    new DiskFileSystem().makeDirectory(`${directory}/000001.table`);
+    expect(await fail()).toMatchObject({ name: "DiskError", message });
     await executor.close();
   });
 });

@@ -1,6 +1,8 @@
 /** The number of keys becomes exact again after a count could not read a table. */
 import { expect, test } from "bun:test";
+import { readSmallFile, writeSmallFile } from "../../src/base/disk/whole-files.ts";
 import { tablePath } from "../../src/lsm/table/table-writer.ts";
+import { CHECKPOINT_MANIFEST, captureCheckpoint } from "../../src/store/directory/checkpoint.ts";
 import { look } from "../sim/cluster/store-contents.ts";
 import { numbered, TableStoreRig } from "../store/table-store-rig.ts";
 import { badSectorsOf, flipBitAt } from "../support/disk-damage.ts";
@@ -100,6 +102,28 @@ test("the mark stays until the corrections are durable", async () => {
   };
   await rig.expectSize(200);
   expect(marks[0]).toBe(true);
+});
+
+test("a copy that is taken during a recount counts again, also after a restart", async () => {
+  const rig = await Rig.withKeys();
+  await rig.miscount();
+  const checkpoint = (await captureCheckpoint(rig.parts, true))!;
+  const copy = new Rig();
+  copy.database = rig.database;
+  const put = (name: string, bytes: string | Uint8Array) =>
+    writeSmallFile(copy.files, `/data/${name}`, bytes, "synced");
+  put("IDENTITY", readSmallFile(rig.files, "/data/IDENTITY"));
+  put("tables/CURRENT", `${CHECKPOINT_MANIFEST}\n`);
+  for (const [at, { name, bytes }] of checkpoint.files.entries()) {
+    const content = new Uint8Array(bytes);
+    await checkpoint.read(at, 0, content);
+    put(`${name.endsWith(".log") ? "wal" : "tables"}/${name}`, content);
+  }
+  checkpoint.release();
+  await rig.store.close();
+  await copy.open();
+  await copy.open();
+  await copy.expectSize(200);
 });
 
 const MEANWHILE: Record<string, [action: (rig: Rig) => Promise<unknown>, size: number]> = {

@@ -93,10 +93,10 @@ export class SimDisk {
     return state.name;
   }
 
-  /** All files are gone: another disk has been put in. */
-  wipe(): void {
+  /** All files are gone: another disk has been put in, with the files of `image`. */
+  wipe(image: ReadonlyMap<string, Uint8Array> = new Map()): void {
     this.badSectors.clear();
-    this.#load(new Map());
+    this.#load(image);
   }
 
   /** Damages a file durably, whether or not a process runs. That syncs the file, or the directory of a missing one. */

@@ -12,8 +12,15 @@ import { CUT_DIRECTORY } from "../../store/log/segment-file.ts";
 import { cutLog } from "../../store/repair/cut-log.ts";
 import { listGivenUp } from "../../store/repair/given-up.ts";
 import { planCut, readDirectory } from "../../store/repair/plan-cut.ts";
+import { listUnreadable } from "../../store/repair/unreadable.ts";
 import { type Printed, parseArguments } from "../shared/command-arguments.ts";
-import { formatGivenUp, repairCommandLine, SHOWN_KEYS_MAX, shellWord } from "./repair-report.ts";
+import {
+  formatGivenUp,
+  formatUnreadable,
+  repairCommandLine,
+  SHOWN_KEYS_MAX,
+  shellWord,
+} from "./repair-report.ts";
 
 const EXIT_DONE = 0;
 const EXIT_UNCONFIRMED = 1;
@@ -78,8 +85,11 @@ function repair(
   environment: RepairEnvironment,
 ): number {
   const { fileSystem, stdout, command } = environment;
-  const plan = planCut(readDirectory(fileSystem, directory), cutAt);
+  const repaired = readDirectory(fileSystem, directory);
+  const plan = planCut(repaired, cutAt);
   if (plan === undefined) {
+    for (const table of listUnreadable(repaired))
+      for (const line of formatUnreadable(table, command, all)) stdout.write(line);
     stdout.write(
       `No frame of the log is poisoned, so nothing was changed. To look for other damage: ${command} check ${shellWord(directory)}\n`,
     );
@@ -115,7 +125,7 @@ function parse(argv: readonly string[], environment: RepairEnvironment): RepairA
     .description(
       "Makes a data directory start again whose log has a poisoned frame: one that is as it was written, but " +
         "cannot be replayed. Cuts the log there, which gives up that frame and all later writes, and keeps the " +
-        `former files in ${CUT_DIRECTORY}/. Without --yes it only lists what it would give up. It mends no other damage.`,
+        `former files in ${CUT_DIRECTORY}/. Without --yes it only lists what it would give up. It mends no other damage, but lists the keys of corrupt tables.`,
     )
     .argument("<dir>", "the data directory (the server's --dir); no server may use it")
     .option(

@@ -4,6 +4,7 @@ import { counted } from "../../base/text/figures.ts";
 import { quoteBytes } from "../../resp/reply-text.ts";
 import type { GivenUp, GivenUpKey } from "../../store/repair/given-up.ts";
 import type { CutPlan } from "../../store/repair/plan-cut.ts";
+import type { UnreadableTable } from "../../store/repair/unreadable.ts";
 
 export const SHOWN_KEYS_MAX = 20;
 const SHOWN_KEY_BYTES_MAX = 64;
@@ -33,6 +34,26 @@ function keyLine({ database, name }: GivenUpKey, isWhole: boolean): string {
   return `  ${databaseName(database).padEnd(7)}${quoteBytes(Buffer.from(shown, "latin1"))}${rest}\n`;
 }
 
+function* keyLines(keys: readonly GivenUpKey[], showsAll: boolean): Generator<string> {
+  const shown = showsAll ? keys : keys.slice(0, SHOWN_KEYS_MAX);
+  for (const key of shown) yield keyLine(key, showsAll);
+  if (shown.length < keys.length)
+    yield `  … and ${counted(keys.length - shown.length, "more key")}: --all lists them\n`;
+}
+
+export function* formatUnreadable(
+  { path, database, slots, keys, createdMs }: UnreadableTable,
+  command: string,
+  showsAll: boolean,
+): Generator<string> {
+  const range = slots.join("-");
+  const named = keys.length > 0 ? " These keys may be affected:" : "";
+  yield `${path} has records that cannot be read: ${databaseName(database)}, slots ${range}.${named}\n`;
+  yield* keyLines(keys, showsAll);
+  const since = createdMs === undefined ? "the last write" : `${TIME_FORMAT.format(createdMs)} UTC`;
+  yield `A sound replica has them, and so has a backup that is restorable up to ${since}: ${command} export <backup> keys.rdb --slots ${range}\n\n`;
+}
+
 /** Yields lines. `showsAll`: every key, in full. */
 export function* formatGivenUp(
   plan: CutPlan,
@@ -47,10 +68,7 @@ export function* formatGivenUp(
   yield `The cut gives up ${frames}: ${counted(givenUp.recordCount, "record")}, written from ${from} to ${to} UTC.\n`;
   yield "Clients may have been told that these writes succeeded.\n\n";
   yield `Keys that go back to their state before frame ${first}: ${keys.length.toLocaleString("en-US")}\n`;
-  const shown = showsAll ? keys : keys.slice(0, SHOWN_KEYS_MAX);
-  for (const key of shown) yield keyLine(key, showsAll);
-  if (shown.length < keys.length)
-    yield `  … and ${counted(keys.length - shown.length, "more key")}: --all lists them\n`;
+  yield* keyLines(keys, showsAll);
   if (keys.some(({ database }) => database === SYSTEM_DATABASE))
     yield "The keys of the server hold functions and the result of SWAPDB.\n";
   if (unreadableCount > 0)

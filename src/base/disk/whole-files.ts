@@ -1,5 +1,6 @@
 /** Reads, writes and measures files in one call. */
 import { dirname } from "node:path";
+import { isBadSector } from "../errors.ts";
 import type { FileSystem } from "./file-system.ts";
 
 /** Returns the whole of a small file, or its first `bytesMax`. */
@@ -53,4 +54,25 @@ export function measureFolder(fileSystem: FileSystem, folder: string): number {
   let bytes = 0;
   for (const name of fileSystem.list(folder)) bytes += measureFile(fileSystem, `${folder}/${name}`);
   return bytes;
+}
+
+/** Removes a file that the disk may have lost. */
+export function removeIfPresent(fileSystem: FileSystem, path: string): void {
+  if (fileSystem.exists(path)) fileSystem.remove(path);
+}
+
+/** Returns false if the file is missing, has a bad sector, or has other content on the disk than `text`. */
+export function hasContent(fileSystem: FileSystem, path: string, text: string): boolean {
+  if (!fileSystem.exists(path)) return false;
+  const file = fileSystem.open(path, "read");
+  try {
+    const bytes = Buffer.alloc(Buffer.byteLength(text) + 1);
+    file.dropCached?.();
+    return `${bytes.subarray(0, file.read(bytes, 0))}` === text;
+  } catch (error) {
+    if (isBadSector(error)) return false;
+    throw error;
+  } finally {
+    file.close();
+  }
 }

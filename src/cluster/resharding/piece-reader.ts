@@ -90,6 +90,7 @@ export class PieceReader {
       timer?.cancel();
     }
     const piece = await (this.#hasReadKeys ? this.#readLog(bytesMax) : this.#readKeys(bytesMax));
+    if (piece === undefined) return undefined;
     pace.spend(piece.records.length);
     this.#turnBytes += piece.records.length;
     return piece;
@@ -127,8 +128,10 @@ export class PieceReader {
     return { records, search, resume: { phase: "log", index, skip: 0 }, isLast: false };
   }
 
-  async #readLog(bytesMax: number): Promise<ReadPiece> {
-    const { records, end } = await this.backlog!.take(bytesMax);
+  async #readLog(bytesMax: number): Promise<ReadPiece | undefined> {
+    const taken = await this.backlog!.take(bytesMax);
+    if (taken === undefined) return undefined;
+    const { records, end } = taken;
     const isLast = end.index >= (this.#options.frozenIndex() ?? Number.POSITIVE_INFINITY);
     return { records, resume: { phase: "log", ...end }, isLast };
   }

@@ -1,5 +1,5 @@
 /**
- * Commands about the server as a whole: TIME, ROLE, MONITOR, SHUTDOWN, COMPACT and saving
+ * Commands about the server as a whole: TIME, ROLE, MONITOR, SHUTDOWN, COMPACT, SCRUB and saving
  * (https://redis.io/docs/latest/commands/?group=server).
  *
  * dkv needs no snapshots and has no file to rewrite: every write is in the log, and compaction runs all the time. SAVE and BGSAVE
@@ -127,6 +127,11 @@ function compact({ store, client, reply }: CommandContext): void {
   reply.ok();
 }
 
+function scrub({ store, reply }: CommandContext): void {
+  store.housekeeping.scrub.start();
+  reply.ok();
+}
+
 /** Returns the word for the reply. In a transaction, Redis postpones the work until EXEC has finished. */
 function begun({ transaction }: Client): string {
   return transaction === undefined ? "started" : "scheduled";
@@ -177,6 +182,7 @@ export const SERVER_HANDLERS: Handlers = {
   monitor,
   role,
   save,
+  scrub,
   shutdown,
   time,
 };

@@ -47,6 +47,9 @@ export interface NodeFigures {
   readonly disk?: DiskFigures | undefined;
   /** As INFO says; empty for an older node. */
   readonly diskHealth: string;
+  readonly repairedFiles?: number | undefined;
+  /** Undefined unless a round runs that SCRUB has started. */
+  readonly scrubPercent?: number | undefined;
   readonly areWritesRefused: boolean;
   readonly writePressure: number;
   readonly internalErrors: number;

@@ -166,6 +166,8 @@ export class NodeReading {
       diskFreeMinBytes: this.number("disk_free_min_bytes"),
       disk: this.#disk(),
       diskHealth: this.text("disk_health"),
+      repairedFiles: this.number("disk_repaired_files"),
+      scrubPercent: count("scrub_requested") === 1 ? count("scrub_percent") : undefined,
       areWritesRefused: count("writes_refused") === 1,
       writePressure: count("write_pressure"),
       internalErrors: count("internal_errors"),

@@ -200,6 +200,17 @@ const COMPACT: AddedCommand = {
   help: [],
 };
 
+const SCRUB: AddedCommand = {
+  info: { ...COMPACT.info, name: "scrub" },
+  docs: {
+    summary: "Verify this node's data files in the background.",
+    since: "0.11.0",
+    group: "server",
+    complexity: "O(1)",
+  },
+  help: [],
+};
+
 export const OWN_COMMANDS: readonly AddedCommand[] = [
   ...BLOOM_COMMANDS,
   CLIENT_READS,
@@ -207,6 +218,7 @@ export const OWN_COMMANDS: readonly AddedCommand[] = [
   COMPACT,
   ...FEED_COMMANDS,
   ...JSON_COMMANDS,
+  SCRUB,
   ...SEARCH_COMMANDS,
   ...SERIES_COMMANDS,
 ];

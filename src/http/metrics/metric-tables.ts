@@ -162,6 +162,7 @@ export const DKV_GAUGES: readonly FieldMetric[] = table(`
   disk_wait_ms                     dkv_disk_wait_seconds        1e-3
   disk_corrupt_tables              dkv_disk_corrupt_tables
   disk_has_lost_keys               dkv_disk_has_lost_keys
+  scrub_requested                  dkv_scrub_requested
   scrub_percent                    dkv_scrub_progress_ratio     1e-2
   scrub_last_time                  dkv_scrub_last_timestamp_seconds
   log_bytes                        dkv_log_bytes
@@ -216,6 +217,7 @@ export const DKV_COUNTERS: readonly FieldMetric[] = table(`
   cluster_copy_restarts            dkv_replication_copy_restarts_total
   log_bytes_written                dkv_log_written_bytes_total
   log_fsyncs                       dkv_log_fsyncs_total
+  disk_repaired_files              dkv_disk_repaired_files_total
   block_cache_hits                 dkv_block_cache_hits_total
   block_cache_misses               dkv_block_cache_misses_total
   block_cache_evictions            dkv_block_cache_evictions_total

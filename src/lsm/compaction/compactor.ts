@@ -40,7 +40,7 @@ import {
   type ReclaimLimits,
 } from "./compaction-picker.ts";
 import { DeadBytes } from "./dead-bytes.ts";
-import { pickDead } from "./dead-picker.ts";
+import { pickDead, rewrite } from "./dead-picker.ts";
 import type { FarParts } from "./far-parts.ts";
 import { FullCompaction, type FullOutcome } from "./full-compaction.ts";
 import { spanned } from "./level-shape.ts";
@@ -81,6 +81,12 @@ const ALWAYS = (): boolean => true;
 export interface CompactorOptions extends DiskRoomOptions {
   readonly tables: TableStore;
   readonly deletions: RangeDeletionSet;
+  /** See lsm/corruption.ts. */
+  readonly corruption: {
+    readonly rebuildableIds: readonly number[];
+    isBlocked(tableId: number): boolean;
+    block(tableId: number): void;
+  };
   readonly farParts: FarParts;
   readonly burst: WriteBurst;
   readonly debt: MergeDebt;
@@ -111,8 +117,6 @@ export class Compactor {
   readonly #options: CompactorOptions;
   readonly #room: DiskRoom;
   readonly #dead = new DeadBytes();
-  readonly #damaged = new Set<number>();
-  readonly #pardoned = new Set<number>();
   #levels: VersionState["levels"] | undefined = undefined;
   #space: Space = "busy";
   #reclaiming: (ReclaimGoal & { readonly done: () => void }) | undefined = undefined;
@@ -150,18 +154,6 @@ export class Compactor {
       compactionCount: this.#count,
       level0Depth: this.#options.debt.level0Depth,
     };
-  }
-
-  get hasDamage(): boolean {
-    const { handles } = this.#options.tables.version;
-    return this.#damaged.size > 0 && [...this.#damaged].some((id) => handles.has(id));
-  }
-
-  /** Lets merges take a table again whose checksums are right after all. Only once, since its content may still be wrong. */
-  pardon(tableId: number): void {
-    if (this.#pardoned.has(tableId) || !this.#damaged.delete(tableId)) return;
-    this.#pardoned.add(tableId);
-    this.schedule();
   }
 
   /** Whether a merge is due that the disk has no room for. */
@@ -297,7 +289,19 @@ export class Compactor {
   #next(): CompactionPick | undefined {
     if (this.#full?.leftOf(this.#options.tables.state.levels).length === 0) this.#endFull("ok");
     if (this.#running.count > 0) return this.#nextBeside();
-    return this.#nextNeeded() ?? this.#nextOfFull() ?? this.#nextOutdated();
+    return this.#nextCorrupt() ?? this.#nextNeeded() ?? this.#nextOfFull() ?? this.#nextOutdated();
+  }
+
+  /** A rewrite rebuilds filter, fingerprints and names. If another part is damaged, it fails and blocks the table. */
+  #nextCorrupt(): CompactionPick | undefined {
+    const { corruption, tables } = this.#options;
+    for (const id of corruption.rebuildableIds)
+      for (const [level, run] of tables.state.levels.entries()) {
+        const table = run.find((each) => each.id === id);
+        const job = table && rewrite(level, table, "outdated");
+        if (job !== undefined) return this.#mayAfford(job) ? job : undefined;
+      }
+    return undefined;
   }
 
   #nextBeside(): CompactionPick | undefined {
@@ -426,7 +430,7 @@ export class Compactor {
     return next.kind === "move" ? this.#move(next) : this.#compact(next);
   }
 
-  /** A damaged table takes part in nothing until pardon(): what it has can still be read, but for a block. */
+  /** A damaged table takes part in nothing until it reads well: what it has can still be read, but for a block. */
   #putAside(failed: CompactionPick, error: Error): void {
     if (!(error instanceof CorruptionError) || this.#options.tables.failure !== undefined)
       throw error;
@@ -436,7 +440,7 @@ export class Compactor {
       tables.some((table) => table.id === id),
       "a merge is stopped by damage of its own tables",
     );
-    this.#damaged.add(id!);
+    this.#options.corruption.block(id!);
     this.#options.onDamage?.(error);
   }
 
@@ -452,7 +456,7 @@ export class Compactor {
       replacedBytes: (table) => this.#dead.replacedBy(table) * expansion,
       // A merge of everything frees the rest, too.
       space: this.#goesOn !== undefined && this.#space === "resting" ? "busy" : this.#space,
-      isBlocked: (table) => this.#damaged.has(table.id),
+      isBlocked: (table) => this.#options.corruption.isBlocked(table.id),
       areDeletionsResting: this.#goesOn !== undefined || this.#areDeletionsResting,
     };
   }

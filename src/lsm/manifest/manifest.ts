@@ -9,10 +9,13 @@
  * write, sync, rename, directory sync. A last record that is cut short or does not match its checksum, with
  * nothing after it, is a write that never finished: it is ignored. Anything else is corruption, by offset.
  * Only the other files show if that record was once whole: then a table or log that the earlier state needs is gone.
+ *
+ * The manifest of a copy ends with an edit without any content if its counts are a guess (recount.ts). Older versions ignore that.
  */
 import { xxh64 } from "../../base/bytes/checksum.ts";
 import type { File, FileSystem } from "../../base/disk/file-system.ts";
-import { CorruptionError, fitsDisk } from "../../base/errors.ts";
+import { hasContent, removeIfPresent } from "../../base/disk/whole-files.ts";
+import { CorruptionError, fitsDisk, isBadSector } from "../../base/errors.ts";
 import {
   applyEdit,
   decodeEdit,
@@ -32,6 +35,7 @@ const EDIT_BYTES_MAX = 512 * 1024 * 1024;
 const EDIT_BYTES_MIN = '{"added":[],"removed":[]}'.length;
 /** A manifest may grow to this many times its snapshot, whatever its limit, or it would be rewritten at each edit. */
 const GROWTH_MIN = 4;
+const VERIFIED_BYTES = 256 * 1024;
 const CURRENT_BYTES_MAX = 64;
 const LOST_EDIT =
   "the last edit of the manifest is damaged, and the files that it replaced are gone";
@@ -60,6 +64,13 @@ export function encodeManifestRecord(edit: VersionEdit): Uint8Array {
   return bytes;
 }
 
+/** Returns a whole manifest for another directory. */
+export function encodeCopy(state: VersionState, hasGuessedCounts: boolean): Uint8Array {
+  const snapshot = encodeManifestRecord(snapshotEdit(state));
+  if (!hasGuessedCounts) return snapshot;
+  return Buffer.concat([snapshot, encodeManifestRecord({ added: [], removed: [] })]);
+}
+
 /** The state that the bytes of a manifest add up to. Throws CorruptionError. */
 export function decodeManifest(bytes: Uint8Array, path: string): VersionState {
   return decodeRecords(bytes, path).state;
@@ -67,6 +78,7 @@ export function decodeManifest(bytes: Uint8Array, path: string): VersionState {
 
 interface ManifestContent {
   readonly state: VersionState;
+  readonly hasGuessedCounts: boolean;
   /** Undefined unless the last record was ignored. The error to throw if files show that its edit was carried out. */
   readonly lostEdit: CorruptionError | undefined;
 }
@@ -74,6 +86,7 @@ interface ManifestContent {
 function decodeRecords(bytes: Uint8Array, path: string): ManifestContent {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   let state: VersionState | undefined;
+  let hasGuessedCounts = false;
   let offset = 0;
   while (offset < bytes.length) {
     const payload = payloadAt(bytes, view, offset, path);
@@ -83,6 +96,7 @@ function decodeRecords(bytes: Uint8Array, path: string): ManifestContent {
     const next = applyEdit(state ?? EMPTY_STATE, edit);
     if (typeof next === "string") throw new CorruptionError(`edit ${next}`, { path, offset });
     state = next;
+    hasGuessedCounts = payload.length === EDIT_BYTES_MIN;
     offset += RECORD_HEADER_BYTES + payload.length;
   }
   // The snapshot was synced before CURRENT named the file, so it cannot be a torn write.
@@ -91,6 +105,7 @@ function decodeRecords(bytes: Uint8Array, path: string): ManifestContent {
   const isWhole = offset === bytes.length;
   return {
     state,
+    hasGuessedCounts,
     lostEdit: isWhole ? undefined : new CorruptionError(LOST_EDIT, { path, offset }),
   };
 }
@@ -195,6 +210,8 @@ export class Manifest {
   #id: number;
   #bytes: number;
   #rollBytes: number;
+  /** CRC-32 of all that has been written to the file. */
+  #sum = 0;
 
   private constructor(
     fileSystem: FileSystem,
@@ -245,7 +262,7 @@ export class Manifest {
     return manifest;
   }
 
-  /** True from keep() until the first edit. */
+  /** True from keep(), or from the finding of damage, until the next edit. */
   get isKept(): boolean {
     return this.#bytes === Number.POSITIVE_INFINITY;
   }
@@ -288,9 +305,36 @@ export class Manifest {
     }
     const bytes = encodeManifestRecord(edit);
     this.#file.write(bytes, this.#bytes);
+    this.#sum = Bun.hash.crc32(bytes, this.#sum);
     this.#bytes += bytes.length;
     this.#allocate(AHEAD_BYTES);
     await this.#file.syncAsync();
+  }
+
+  /** Returns false if this file or CURRENT is damaged. The next edit then starts a new one. REQUIRES: no append() runs. */
+  async verify(): Promise<boolean> {
+    if (this.isKept) return true;
+    const current = `${this.#directory}/${CURRENT}`;
+    const isNamed = hasContent(this.#fileSystem, current, `${manifestName(this.#id)}\n`);
+    if (isNamed && this.#fileSystem.exists(this.path) && (await this.#hasOwnBytes())) return true;
+    this.#bytes = Number.POSITIVE_INFINITY;
+    return false;
+  }
+
+  async #hasOwnBytes(): Promise<boolean> {
+    const piece = new Uint8Array(Math.min(this.#bytes, VERIFIED_BYTES));
+    this.#file.dropCached?.();
+    try {
+      for (let at = 0, sum = 0; ; ) {
+        const count = await this.#file.readAsync(piece, at);
+        if (count === 0) return at === this.#bytes && sum === this.#sum;
+        sum = Bun.hash.crc32(piece.subarray(0, count), sum);
+        at += count;
+      }
+    } catch (error) {
+      if (isBadSector(error)) return false;
+      throw error;
+    }
   }
 
   close(): void {
@@ -301,6 +345,7 @@ export class Manifest {
   *#begin(state: VersionState): Generator<File | "directory", void, void> {
     const bytes = encodeManifestRecord(snapshotEdit(state));
     this.#file.write(bytes, 0);
+    this.#sum = Bun.hash.crc32(bytes);
     this.#bytes = bytes.length;
     this.#rollBytes = Math.max(this.#bytesMax, GROWTH_MIN * bytes.length);
     yield this.#file;
@@ -328,7 +373,7 @@ export class Manifest {
       else await file.syncAsync();
     }
     old.close();
-    this.#fileSystem.remove(old.path);
+    removeIfPresent(this.#fileSystem, old.path);
     await this.#fileSystem.syncDirectoryAsync(this.#directory);
   }
 }

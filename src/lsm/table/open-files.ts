@@ -8,6 +8,16 @@ import { Cached } from "../../base/disk/page-cache.ts";
 import { RunningCalls } from "../../base/disk/running-calls.ts";
 import { CorruptionError, isBadSector } from "../../base/errors.ts";
 
+/** Throws CorruptionError if the file is missing. */
+export function openTableFile(fileSystem: FileSystem, path: string): File {
+  try {
+    return fileSystem.open(path, "read");
+  } catch (cause) {
+    if (fileSystem.exists(path)) throw cause;
+    throw new CorruptionError("a table is missing", { path, cause });
+  }
+}
+
 export class OpenFiles {
   readonly #fileSystem: FileSystem;
   filesMax: number;
@@ -25,7 +35,7 @@ export class OpenFiles {
   open(file: TableFile): File {
     this.makeRoom();
     const direct = file.isDirect ? this.#fileSystem.openDirect?.(file.path) : undefined;
-    const opened = direct ?? this.#fileSystem.open(file.path, "read");
+    const opened = direct ?? openTableFile(this.#fileSystem, file.path);
     this.#open.add(file);
     return opened;
   }

@@ -8,6 +8,7 @@
 import { assert } from "../../base/assert.ts";
 import type { FileSystem } from "../../base/disk/file-system.ts";
 import { RunningCalls } from "../../base/disk/running-calls.ts";
+import { removeIfPresent } from "../../base/disk/whole-files.ts";
 import { CorruptionError, DiskFullError } from "../../base/errors.ts";
 import {
   isManifestFile,
@@ -66,6 +67,7 @@ export class TableStore {
   readonly #handles = new Map<number, TableHandle>();
   /** See ManifestContent. */
   readonly lostEdit: CorruptionError | undefined;
+  readonly hasGuessedCounts: boolean;
   readonly #foundManifestId: number;
   /** Undefined until begin(). */
   #manifest: Manifest | undefined = undefined;
@@ -99,6 +101,7 @@ export class TableStore {
     fileSystem.makeDirectory(directory);
     const found = readManifest(fileSystem, directory);
     const state = found?.state ?? EMPTY_STATE;
+    this.hasGuessedCounts = found?.hasGuessedCounts === true;
     this.lostEdit = found?.lostEdit;
     const isGone = ({ id }: TableMeta) => !fileSystem.exists(tablePath(directory, id));
     if (this.lostEdit !== undefined && state.levels.flat().some(isGone)) throw this.lostEdit;
@@ -175,6 +178,13 @@ export class TableStore {
       () => undefined,
       (error: Error) => this.#fail(error),
     );
+    return run;
+  }
+
+  /** Reads the manifest between two edits. Returns false if it is damaged; the next edit then replaces it. */
+  verifyManifest(): Promise<boolean> {
+    const run = this.#edits.then(() => this.diskCalls.background.watch(this.#manifest!.verify()));
+    this.#edits = Promise.allSettled([run]).then(() => undefined);
     return run;
   }
 
@@ -272,7 +282,7 @@ export class TableStore {
   #remove(id: number): void {
     const { fileSystem, directory } = this.#options;
     try {
-      fileSystem.remove(tablePath(directory, id));
+      removeIfPresent(fileSystem, tablePath(directory, id));
     } catch (error) {
       this.#fail(error as Error);
       return;

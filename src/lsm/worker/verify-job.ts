@@ -1,5 +1,4 @@
 /** The verify job: compares a part of a table's file with its checksums. It passes the block cache and the page cache, and decompresses nothing. */
-import { CorruptionError } from "../../base/errors.ts";
 import { freeBuffer } from "../../base/memory/slab-pool.ts";
 import { TableFile } from "../table/open-files.ts";
 import { tablePath } from "../table/table-writer.ts";
@@ -12,7 +11,6 @@ const STEP_BYTES = 1024 * 1024;
 export function* runVerify(job: VerifyJob, pool: TablePool): JobSteps {
   const { directory, table, start, end } = job;
   const path = tablePath(directory, table.id);
-  if (!pool.fileSystem.exists(path)) throw new CorruptionError("a table is missing", { path });
   const file = new TableFile(pool.files, path);
   const buffer = new Uint8Array(Math.min(STEP_BYTES, end - start));
   try {

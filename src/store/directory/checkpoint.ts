@@ -1,7 +1,7 @@
 /**
  * A checkpoint: the files from which a directory of the same cluster can go on if it is empty or too far behind.
  *
- *     MANIFEST-000001      one record: the tables of one version, counts, deletions (lsm/manifest/manifest.ts)
+ *     MANIFEST-000001      the tables of one version, counts, deletions (lsm/manifest/manifest.ts)
  *     000000000002.log     a segment with one committed frame: the flushed sequence lies in it or just after it
  *     000123.table …       the tables, in the order of the manifest's levels
  *
@@ -17,12 +17,9 @@ import { assert } from "../../base/assert.ts";
 import type { FileSystem } from "../../base/disk/file-system.ts";
 import { CorruptionError, isBadSector } from "../../base/errors.ts";
 import type { HashSeed } from "../../base/record/order-hash.ts";
-import { encodeManifestRecord, manifestName } from "../../lsm/manifest/manifest.ts";
-import {
-  snapshotEdit,
-  type TableMeta,
-  type VersionState,
-} from "../../lsm/manifest/version-edit.ts";
+import { encodeCopy, manifestName } from "../../lsm/manifest/manifest.ts";
+import type { TableMeta, VersionState } from "../../lsm/manifest/version-edit.ts";
+import { openTableFile } from "../../lsm/table/open-files.ts";
 import { tablePath } from "../../lsm/table/table-writer.ts";
 import type { EpochRun } from "../../wal/epoch-runs.ts";
 import {
@@ -36,7 +33,6 @@ import {
 import type { Log } from "../../wal/log.ts";
 import { segmentFileName } from "../../wal/segment.ts";
 import type { StoreParts } from "../store-parts.ts";
-import { readIdentity } from "./identity.ts";
 
 /** Not 1: recovery takes a log that begins there and has no good frame for an empty one. */
 export const CHECKPOINT_SEGMENT = 2;
@@ -110,7 +106,7 @@ export function advanceCheckpoint(
  * REQUIRES: no log is deleted meanwhile.
  */
 export async function captureCheckpoint(
-  { lsm, log, segments, pipeline, options }: StoreParts,
+  { lsm, log, segments, pipeline, options, seed }: StoreParts,
   isWriter: boolean,
 ): Promise<Checkpoint | undefined> {
   const { fileSystem, directory } = options;
@@ -127,8 +123,7 @@ export async function captureCheckpoint(
     await segments.flush();
     return undefined;
   }
-  const [low, high] = readIdentity(fileSystem, directory).hashSeed;
-  const seed = { low, high };
+  const manifest = encodeCopy(state, lsm.recount.isDue);
   const frame = await frameAt(log, state.flushedSequence).catch((error: Error) => {
     release();
     throw error;
@@ -138,7 +133,7 @@ export async function captureCheckpoint(
     return undefined;
   }
   const last = frame.fields.index;
-  const contents = [encodeManifestRecord(snapshotEdit(state)), segmentOf(frame, seed)];
+  const contents = [manifest, segmentOf(frame, seed)];
   const files = [
     { name: CHECKPOINT_MANIFEST, bytes: contents[0]!.length },
     { name: CHECKPOINT_LOG, bytes: contents[1]!.length },
@@ -218,7 +213,7 @@ async function readTable(
   offset: number,
   into: Uint8Array,
 ): Promise<void> {
-  const file = fileSystem.open(path, "read");
+  const file = openTableFile(fileSystem, path);
   try {
     for (let done = 0; done < into.length; ) {
       const count = await file.readAsync(into.subarray(done), offset + done);

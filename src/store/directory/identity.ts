@@ -9,7 +9,7 @@
 
 import { z } from "zod";
 import type { FileSystem } from "../../base/disk/file-system.ts";
-import { readSmallFile, replaceSmallFile } from "../../base/disk/whole-files.ts";
+import { hasContent, readSmallFile, replaceSmallFile } from "../../base/disk/whole-files.ts";
 import { CorruptionError, StartupError } from "../../base/errors.ts";
 import { CRC16_FORMAT } from "../../base/record/formats.ts";
 import type { SlotHash } from "../../base/slots/slot.ts";
@@ -70,15 +70,42 @@ export function openIdentity(
   return identity;
 }
 
-/** Says that the directory has records of `format`: an older dkv refuses it from then on. */
-export function raiseFormat(fileSystem: FileSystem, directory: string, format: number): void {
-  const identity = readIdentity(fileSystem, directory);
-  if (identity.format < format) writeIdentity(fileSystem, directory, { ...identity, format });
-}
-
 export function writeIdentity(fileSystem: FileSystem, directory: string, identity: Identity): void {
   const path = `${directory}/${FILE_NAME}`;
-  replaceSmallFile(fileSystem, path, `${JSON.stringify(identity)}\n`);
+  replaceSmallFile(fileSystem, path, textOf(identity));
+}
+
+/** The identity of an open store. The file has no checksum, so nothing relies on a later read of it. */
+export class KeptIdentity {
+  readonly #fileSystem: FileSystem;
+  readonly #directory: string;
+  #identity: Identity;
+
+  constructor(fileSystem: FileSystem, directory: string, identity: Identity) {
+    this.#fileSystem = fileSystem;
+    this.#directory = directory;
+    this.#identity = identity;
+  }
+
+  /** Says that the directory has records of `format`: an older dkv refuses it from then on. */
+  raiseFormat(format: number): void {
+    if (format <= this.#identity.format) return;
+    const raised = { ...this.#identity, format };
+    writeIdentity(this.#fileSystem, this.#directory, raised);
+    this.#identity = raised;
+  }
+
+  /** Returns true if the file was damaged, and has been written again. */
+  mend(): boolean {
+    const path = `${this.#directory}/${FILE_NAME}`;
+    if (hasContent(this.#fileSystem, path, textOf(this.#identity))) return false;
+    writeIdentity(this.#fileSystem, this.#directory, this.#identity);
+    return true;
+  }
+}
+
+function textOf({ format, directoryId, hashSeed, slotHash }: Identity): string {
+  return `${JSON.stringify({ format, directoryId, hashSeed, slotHash })}\n`;
 }
 
 /** Throws CorruptionError when the file is not an identity of this format. */

@@ -14,7 +14,7 @@ import { StartupError } from "../../base/errors.ts";
 import { FEED_FORMAT } from "../../base/record/formats.ts";
 import type { SlotHash } from "../../base/slots/slot.ts";
 import { EXPORTED_FILE } from "./export-marker.ts";
-import { type Identity, openIdentity, raiseFormat, readIdentity } from "./identity.ts";
+import { type Identity, KeptIdentity, openIdentity, readIdentity } from "./identity.ts";
 
 export const IMPORTING_FILE = "IMPORTING";
 export const IMPORTED_FILE = "IMPORTED";
@@ -67,11 +67,11 @@ export class ImportMarker {
     const fileSystem = this.#fileSystem;
     if (this.isImported) this.#remove(IMPORTED_FILE);
     if (this.#has(EXPORTED_FILE)) this.#remove(EXPORTED_FILE);
-    const { directoryId } = openIdentity(fileSystem, this.#directory, random, slotHash);
-    const text = `${JSON.stringify({ directoryId, source })}\n`;
+    const identity = openIdentity(fileSystem, this.#directory, random, slotHash);
+    const text = `${JSON.stringify({ directoryId: identity.directoryId, source })}\n`;
     writeSmallFile(fileSystem, this.#path(IMPORTING_FILE), text, "synced");
     fileSystem.syncDirectory(this.#directory);
-    raiseFormat(fileSystem, this.#directory, FEED_FORMAT);
+    new KeptIdentity(fileSystem, this.#directory, identity).raiseFormat(FEED_FORMAT);
   }
 
   /** REQUIRES: all data is durable. */

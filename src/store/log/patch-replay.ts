@@ -72,6 +72,7 @@ export interface PatchReplayParts {
   readonly applyEntry: ApplyEntry;
   /** The value of a PAGED record that no command takes for a collection. */
   readonly lostRoot: Uint8Array;
+  isStarting(): boolean;
   onLost(message: string): void;
 }
 
@@ -245,8 +246,8 @@ export class PatchReplay {
       return lsm.find(this.#targets.query, this.#base) === FindStatus.FOUND;
     } catch (error) {
       if (!(error instanceof CorruptionError)) throw error;
-      // The disk may read it at the next start, and a loss is for ever.
-      if (isBadSector(error.cause)) throw error.cause;
+      // The disk may read it at the next start, and a loss is for ever. A running replica takes a copy.
+      if (isBadSector(error.cause) && this.#parts.isStarting()) throw error.cause;
       this.#isDamaged = true;
       return false;
     } finally {

@@ -69,14 +69,10 @@ interface ListedRecord {
 export function listGivenUp({ directory, cut, keptDeletions }: CutPlan): GivenUp {
   const keys = new Map<string, { space: number; name: string }>();
   const counts = { recordCount: 0, unreadableCount: 0, deletionCount: 0, hasSlotMoves: false };
-  let spaces: Uint8Array | undefined;
   let last = cut.fields;
   for (const frame of framesOf(directory)) {
     const { fields } = frame;
-    if (fields.index < cut.fields.index) {
-      spaces = spacesIn(frame, directory.seed) ?? spaces;
-      continue;
-    }
+    if (fields.index < cut.fields.index) continue;
     let sequence = fields.firstSequence;
     for (const { type, space, key, offset } of recordsOf(frame, directory.seed)) {
       if (type === RecordType.SLOT_MOVES) counts.hasSlotMoves = true;
@@ -96,9 +92,7 @@ export function listGivenUp({ directory, cut, keptDeletions }: CutPlan): GivenUp
     counts.unreadableCount += fields.firstSequence + fields.recordCount - sequence;
     last = fields;
   }
-  spaces ??= spacesInTables(directory);
-  const databaseOf = (space: number): number =>
-    spaces === undefined || space === SYSTEM_DATABASE ? space : spaces.indexOf(space);
+  const databaseOf = databasesBySpace(directory, cut.fields.index);
   return {
     ...counts,
     lastIndex: last.index,
@@ -106,6 +100,19 @@ export function listGivenUp({ directory, cut, keptDeletions }: CutPlan): GivenUp
     toMs: last.clockMs,
     keys: Array.from(keys.values(), ({ space, name }) => ({ database: databaseOf(space), name })),
   };
+}
+
+/** Returns the database of each key space, after the frames before `endIndex`. */
+export function databasesBySpace(
+  directory: RepairedDirectory,
+  endIndex = Number.POSITIVE_INFINITY,
+): (space: number) => number {
+  let spaces: Uint8Array | undefined;
+  for (const frame of framesOf(directory))
+    if (frame.fields.index < endIndex) spaces = spacesIn(frame, directory.seed) ?? spaces;
+  spaces ??= spacesInTables(directory);
+  return (space) =>
+    spaces === undefined || space === SYSTEM_DATABASE ? space : spaces.indexOf(space);
 }
 
 /** The records of a frame, as far as their lengths can be found out. */

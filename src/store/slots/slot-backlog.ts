@@ -7,8 +7,9 @@
  * loses its name as soon as it is made and is never synced: a new writer begins with its own log.
  */
 
+import { xxh64 } from "../../base/bytes/checksum.ts";
 import type { File, FileSystem } from "../../base/disk/file-system.ts";
-import { DiskError, DiskFullError } from "../../base/errors.ts";
+import { DiskFullError, isBadSector } from "../../base/errors.ts";
 import type { SlotRange } from "../../base/slots/slot-ranges.ts";
 import type { Log } from "../../wal/log.ts";
 import { filterFrames, framesAfter } from "./slot-records.ts";
@@ -52,7 +53,7 @@ interface Stretch {
   end: BacklogPlace;
   /** Empty if the stretch is in a file. */
   records: Buffer[];
-  stored: { readonly file: File; readonly offset: number } | undefined;
+  stored: { readonly file: File; readonly offset: number; readonly sum: bigint } | undefined;
 }
 
 export class SlotBacklog {
@@ -120,8 +121,11 @@ export class SlotBacklog {
     }
   }
 
-  /** Removes the oldest records, about `bytesMax` of them, and returns them with the place after them. One call at a time. */
-  async take(bytesMax: number): Promise<{ records: Buffer; end: BacklogPlace }> {
+  /**
+   * Removes the oldest records, about `bytesMax` of them, and returns them with the place after them. Fails and returns undefined
+   * if their file is damaged. One call at a time.
+   */
+  async take(bytesMax: number): Promise<{ records: Buffer; end: BacklogPlace } | undefined> {
     let count = 0;
     let bytes = 0;
     for (const stretch of this.#stretches) {
@@ -138,6 +142,10 @@ export class SlotBacklog {
     for (const { stored } of taken)
       if (stored !== undefined) this.#files.set(stored.file, this.#files.get(stored.file)! - 1);
     this.#closeFiles();
+    if (!records.every((each) => each !== undefined)) {
+      this.fail("the disk has damaged the writes to its slots");
+      return undefined;
+    }
     return { records: Buffer.concat(records.flat()), end: { index: end.index, skip: end.skip } };
   }
 
@@ -191,9 +199,10 @@ export class SlotBacklog {
     }
     const filling = this.#filling;
     const { file, bytes: offset } = filling;
-    file.write(Buffer.concat(stretch.records), offset);
+    const records = Buffer.concat(stretch.records);
+    file.write(records, offset);
     stretch.records = [];
-    stretch.stored = { file, offset };
+    stretch.stored = { file, offset, sum: xxh64(records) };
     filling.bytes += stretch.bytes;
     filling.stretches++;
     this.#files.set(file, this.#files.get(file)! + 1);
@@ -210,11 +219,16 @@ export class SlotBacklog {
   }
 }
 
-async function recordsOf({ records, stored, bytes }: Stretch): Promise<Buffer[]> {
+/** Returns undefined if the file does not give them as they were written. */
+async function recordsOf({ records, stored, bytes }: Stretch): Promise<Buffer[] | undefined> {
   if (stored === undefined) return records;
   const read = Buffer.allocUnsafe(bytes);
-  const { file, offset } = stored;
-  if ((await file.readAsync(read, offset)) < bytes)
-    throw new DiskError("the writes to moving slots are cut short", { path: file.path });
-  return [read];
+  const { file, offset, sum } = stored;
+  try {
+    const count = await file.readAsync(read, offset);
+    return count === bytes && xxh64(read) === sum ? [read] : undefined;
+  } catch (error) {
+    if (isBadSector(error)) return undefined;
+    throw error;
+  }
 }

@@ -2,7 +2,8 @@
  * The scrub: verifies all tables once in a period, at an even rate, so that damage is found while sound copies exist.
  *
  * A round takes the tables that existed at its start, by ascending id. The file tables/SCRUB has its place, so that a restart
- * continues there. It is never synced: without it a new round begins.
+ * continues there. It is never synced: without it a new round begins. A round ends with IDENTITY and the manifest, which
+ * only a start would read otherwise. These are written again from memory if they are damaged.
  *
  *     <id of the current table> <offset in it> <highest id of the round> <end of the last round, in Unix seconds>\n
  */
@@ -20,10 +21,11 @@ const STEP_BYTES_MIN = 4 * 1024 * 1024;
 /** … or this long. */
 const STEP_SECONDS_MAX = 600;
 const DUE_BYTES_MAX = 256 * 1024 * 1024;
+const REQUESTED_BYTES_PER_SECOND = 64 * 1024 * 1024;
 const SAVE_SECONDS = 60;
 
 export class Scrub {
-  readonly #parts: Pick<StoreParts, "lsm" | "options">;
+  readonly #parts: Pick<StoreParts, "identity" | "lsm" | "options">;
   readonly #path: string;
   #tableId = 0;
   #offset = 0;
@@ -37,8 +39,10 @@ export class Scrub {
   progress = 0;
   /** Unix seconds; 0 if no round has ended. */
   lastRoundTime = 0;
+  /** True from start() to the end of that round. */
+  isRequested = false;
 
-  constructor(parts: Pick<StoreParts, "lsm" | "options">) {
+  constructor(parts: Pick<StoreParts, "identity" | "lsm" | "options">) {
     const { fileSystem, directory } = parts.options;
     this.#parts = parts;
     this.#path = `${directory}/tables/${SCRUB_FILE}`;
@@ -50,18 +54,33 @@ export class Scrub {
     });
   }
 
+  get repairCount(): number {
+    return this.#parts.lsm.corruption.repairCount;
+  }
+
+  /** Begins a fast round with the next tick(), whatever the period. Does nothing while one runs. */
+  start(): void {
+    if (this.isRequested) return;
+    this.isRequested = true;
+    this.#tableId = this.#offset = this.#lastId = this.progress = 0;
+  }
+
   /** Called once a second. */
   tick(): void {
     const { lsm, options } = this.#parts;
     const periodSeconds = options.scrubSeconds?.() ?? 0;
-    if (periodSeconds === 0 || lsm.bytes === 0) return;
-    this.#dueBytes = Math.min(DUE_BYTES_MAX, lsm.bytes, this.#dueBytes + lsm.bytes / periodSeconds);
+    const rate = Math.max(
+      periodSeconds === 0 ? 0 : lsm.bytes / periodSeconds,
+      this.isRequested ? REQUESTED_BYTES_PER_SECOND : 0,
+    );
+    if (rate === 0) return;
+    this.#dueBytes = Math.min(DUE_BYTES_MAX, lsm.bytes, this.#dueBytes + rate);
     const isLate = ++this.#seconds - this.#steppedAt >= STEP_SECONDS_MAX;
     if (isLate || this.#dueBytes >= Math.min(STEP_BYTES_MIN, lsm.bytes)) this.#step();
   }
 
   #step(): void {
-    const { lsm, options } = this.#parts;
+    const { identity, lsm, options } = this.#parts;
     const { tables, corruption } = lsm;
     if (!corruption.isIdle) return;
     this.#steppedAt = this.#seconds;
@@ -69,8 +88,11 @@ export class Scrub {
     const left = tables.filter(({ id }) => id >= this.#tableId && id <= this.#lastId);
     if (left.length === 0) {
       this.#tableId = this.#offset = this.#lastId = this.progress = 0;
+      this.isRequested = false;
       this.lastRoundTime = Math.floor(options.clock.wallMs() / 1000);
       this.#save();
+      corruption.scrubManifest();
+      ifDiskAllows(() => identity.mend() && corruption.noteRepair("IDENTITY", options.directory));
       return;
     }
     const table = left.reduce((first, each) => (each.id < first.id ? each : first));

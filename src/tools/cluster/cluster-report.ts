@@ -52,6 +52,22 @@ function healthText(node: NodePicture, style: Style): string {
   return node.health === "online" ? style.good("online") : style.warn(node.health);
 }
 
+function scrubOf({ info }: NodePicture) {
+  if (!info.has("scrub_requested")) return undefined;
+  return {
+    isRequested: info.get("scrub_requested") === "1",
+    percent: Number(info.get("scrub_percent")),
+    lastTime: Number(info.get("scrub_last_time")),
+    repairedFiles: Number(info.get("disk_repaired_files")),
+  };
+}
+
+function scrubText(node: NodePicture): string {
+  const { isRequested, percent, repairedFiles = 0 } = scrubOf(node) ?? {};
+  const progress = isRequested ? `, scrub ${percent} %` : "";
+  return repairedFiles > 0 ? `${progress}, ${repairedFiles} repaired` : progress;
+}
+
 function roleText({ role, kind }: NodePicture, style: Style): string {
   if (role === "writer") return style.strong("writer");
   return kind === "learner" ? style.warn("learner") : "replica";
@@ -167,7 +183,7 @@ export function statusTable(picture: ClusterPicture, style: Style): string {
         shortId(node.id),
         formatAddress(node),
         roleText(node, style),
-        healthText(node, style),
+        healthText(node, style) + scrubText(node),
         lagText(node, style),
         shown(keysOf(node), countText),
         shown(numberOf(node, "instantaneous_ops_per_sec"), countText),
@@ -238,6 +254,7 @@ export function pictureJson(picture: ClusterPicture) {
         ...{ id: node.id, host: node.host, port: node.port, role: node.role, kind: node.kind },
         ...{ health: node.health, isReachable: node.isReachable },
         diskHealth: node.info.get("disk_health"),
+        scrub: scrubOf(node),
         lagFrames: node.lagFrames ?? null,
         keys: keysOf(node) ?? null,
         opsPerSecond: numberOf(node, "instantaneous_ops_per_sec") ?? null,

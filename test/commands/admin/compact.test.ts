@@ -2,7 +2,7 @@ import { expect, test } from "bun:test";
 import { ManagedDkv } from "../../support/managed-dkv.ts";
 import { askText, askValue, RawConnection } from "../../support/raw-connection.ts";
 
-test("COMPACT answers at once, flushes the log, and leaves only the keys that live", async () => {
+test("COMPACT answers at once, flushes the log, and leaves only the keys that live; SCRUB verifies them", async () => {
   const dkv = await ManagedDkv.start([]);
   const client = await RawConnection.open(dkv.port);
   const ask = (...words: string[]) => askValue(client, ...words);
@@ -23,6 +23,11 @@ test("COMPACT answers at once, flushes the log, and leaves only the keys that li
       /level0_records:0\r.*level6_records:1\r.*compact_last_status:ok/s,
     );
     expect(await ask("MGET", "a", "c")).toEqual([null, "3"]);
+    expect(await ask("SCRUB")).toBe("OK");
+    while (`${await ask("INFO", "everything")}`.includes("scrub_requested:1")) await Bun.sleep(50);
+    expect(await ask("INFO", "everything")).toMatch(
+      /disk_repaired_files:0\r.*scrub_last_time:[1-9]/s,
+    );
     await ask("ACL", "SETUSER", "default", "-@dangerous");
     expect(await askText(client, "COMPACT")).toContain("NOPERM");
   } finally {

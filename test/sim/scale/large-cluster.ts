@@ -17,7 +17,7 @@ import { SimPeerPort } from "../cluster/sim-peer-port.ts";
 import { TraceLogger } from "../cluster/trace-logger.ts";
 import { SimExecutor } from "../executor.ts";
 import { NETWORK_DEFAULTS } from "../network.ts";
-import type { Life, SimProcess } from "../process.ts";
+import type { Boot, Life, SimProcess } from "../process.ts";
 import { SimRandom } from "../random.ts";
 import { Simulation } from "../simulation.ts";
 import { chooseSwarm } from "../swarm.ts";
@@ -57,6 +57,8 @@ export class LargeCluster {
   storeOptions: Partial<ClusterNodeOptions["store"]> = {};
   /** Called with each node that has started. */
   onStarted: ((node: ClusterNode, life: Life) => void) | undefined = undefined;
+  /** Returns true if this end of a program is no failure. */
+  onExit: ((process: SimProcess, error: Error) => boolean) | undefined = undefined;
 
   /** No machine is there yet. */
   constructor(initialSets: number, seed: number) {
@@ -108,12 +110,7 @@ export class LargeCluster {
     return Array.from({ length: count }, () => {
       const number = this.machines.length;
       const machine: Machine = {
-        process: this.#world.addProcess(`node-${number}`, {
-          boot: (life) => this.#boot(machine, number, life),
-          onExit: (_, error) => {
-            this.#failure ??= error;
-          },
-        }),
+        process: this.addProcess(`node-${number}`, (life) => this.#boot(machine, number, life)),
         zone: ZONES[number % ZONES.length]!,
         node: undefined,
         coordinator: undefined,
@@ -122,6 +119,14 @@ export class LargeCluster {
       machine.process.boot();
       return machine;
     });
+  }
+
+  /** Adds a machine that is off, and no node. */
+  addProcess(name: string, boot: Boot): SimProcess {
+    const onExit = (process: SimProcess, error: Error) => {
+      if (this.onExit?.(process, error) !== true) this.#failure ??= error;
+    };
+    return this.#world.addProcess(name, { boot, onExit });
   }
 
   /** The machine falls silent: no connection is closed, and its session has to expire. */
@@ -210,7 +215,7 @@ export class LargeCluster {
   }
 }
 
-function storeOptions(life: Life): ClusterNodeOptions["store"] {
+export function storeOptions(life: Life): ClusterNodeOptions["store"] {
   return {
     openStore,
     executor: new SimExecutor(life, STEP_MICROS),

@@ -1,7 +1,9 @@
 /** The backlog of a move returns the writes to its slots in order, out of memory and files, and leaves no file open. */
-import { afterAll, beforeAll, expect, test } from "bun:test";
+import { afterAll, beforeAll, expect, spyOn, test } from "bun:test";
+import type { File } from "../../../src/base/disk/file-system.ts";
 import { slotOfName } from "../../../src/base/slots/slot.ts";
 import { SlotBacklog } from "../../../src/store/slots/slot-backlog.ts";
+import { badSectorsOf, flipBit } from "../../support/disk-damage.ts";
 import { MemoryFileSystem } from "../../support/memory-file-system.ts";
 import { StoreFixture } from "../store-support.ts";
 
@@ -48,7 +50,7 @@ test("SlotBacklog returns each record once, with the place after it, and closes 
   const backlog = await backlogOn(fileSystem);
   expect([fileSystem.openFiles, fileSystem.list("/data")]).toEqual([1, []]);
   for (let at = 0; at < WRITES; at++) {
-    const { records, end } = await backlog.take(1);
+    const { records, end } = (await backlog.take(1))!;
     expect(records.toString("latin1").match(/<(a|other)\d+>/g)).toEqual([`<a${at}>`]);
     const isLast = at === WRITES - 1;
     expect(end).toEqual({ index: firstIndex + (isLast ? 1 : 0), skip: isLast ? 0 : at + 1 });
@@ -63,3 +65,20 @@ test("SlotBacklog fails on a full disk, and is never current then", async () => 
   expect(backlog.failure).toBe("the disk has no room for the writes to its slots");
   expect([backlog.bytes, backlog.isCurrent, fileSystem.openFiles]).toEqual([0, false, 0]);
 });
+
+test.each(["a wrong bit", "a cut", "a bad sector"])(
+  "SlotBacklog returns no record after %s in its file",
+  async (fault) => {
+    const fileSystem = new MemoryFileSystem();
+    const badSectors = badSectorsOf(fileSystem);
+    const open = spyOn(fileSystem, "open");
+    const backlog = await backlogOn(fileSystem);
+    const file = open.mock.results[0]!.value as File;
+    if (fault === "a wrong bit") flipBit(file, 20);
+    else if (fault === "a cut") file.truncate(20);
+    else badSectors.set(file.path, 20);
+    expect(await backlog.take(1 << 20)).toBeUndefined();
+    expect(backlog.failure).toContain("damaged");
+    expect([backlog.bytes, fileSystem.openFiles]).toEqual([0, 0]);
+  },
+);

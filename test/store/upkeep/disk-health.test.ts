@@ -1,9 +1,14 @@
 /** A store by itself with a damaged table: it keeps running, knows its health, and destroys nothing. */
 import { expect, test } from "bun:test";
+import { formatUnreadable } from "../../../src/app/directory/repair-report.ts";
 import { readSmallFile } from "../../../src/base/disk/whole-files.ts";
 import { CorruptionError } from "../../../src/base/errors.ts";
+import { NAMES_FORMAT } from "../../../src/base/record/formats.ts";
+import { slotOfName } from "../../../src/base/slots/slot.ts";
 import { decodeFooter, FOOTER_BYTES } from "../../../src/lsm/table/table-format.ts";
 import { tablePath } from "../../../src/lsm/table/table-writer.ts";
+import { readDirectory } from "../../../src/store/repair/plan-cut.ts";
+import { listUnreadable } from "../../../src/store/repair/unreadable.ts";
 import { look } from "../../sim/cluster/store-contents.ts";
 import { execute } from "../../sim/string-commands.ts";
 import { badSectorsOf, flipBitAt, useUpInodes } from "../../support/disk-damage.ts";
@@ -233,5 +238,70 @@ test("a store without an inode for its log starts, reads, refuses writes, and co
   await waiting;
   await rig.open();
   expect(await look(rig.store, 0, ({ keyspace }) => keyspace.size())).toBe(370);
+  await rig.store.close();
+});
+
+test.each(["fingerprints", "filter"] as const)(
+  "a requested scrub finds damaged %s, and the table is rebuilt unasked",
+  async (region) => {
+    const rig = await Rig.withTable();
+    const { scrub } = rig.store.housekeeping;
+    rig.flip(region);
+    scrub.start();
+    await rig.pass(3);
+    expect([scrub.isRequested, rig.health.state]).toEqual([false, "corrupt"]);
+    rig.parts.lsm.maintain();
+    await rig.parts.lsm.waitIdle();
+    await rig.pass(1);
+    expect([rig.health.state, scrub.repairCount]).toEqual(["sound", 1]);
+    await rig.store.close();
+  },
+);
+
+test("merges take a table again after each wrong read, with ever longer pauses", async () => {
+  const rig = await Rig.withTable();
+  for (const pauseSeconds of [0, 60, 180]) {
+    rig.flip("block");
+    expect(await rig.parts.lsm.compactFully()).toBe("damage");
+    rig.flip("block");
+    await rig.pass(pauseSeconds);
+    expect(rig.parts.lsm.hasDamage).toBe(true);
+    await rig.pass(1);
+    expect(rig.parts.lsm.hasDamage).toBe(false);
+  }
+  expect(await rig.parts.lsm.compactFully()).toBe("ok");
+  await rig.store.close();
+});
+
+test("the scrub repairs nothing in a sound store with edits in its manifest", async () => {
+  const rig = await Rig.withTable(1);
+  await rig.write(["new"], () => Buffer.from(VALUE));
+  await rig.flush();
+  await rig.pass(3);
+  const { lastRoundTime, repairCount } = rig.store.housekeeping.scrub;
+  expect([lastRoundTime, repairCount]).toEqual([1_700_000_000, 0]);
+  await rig.store.close();
+});
+
+test("repair names the keys and the slots of a damaged block", async () => {
+  const rig = await new Rig().open({ compression: () => "none" });
+  rig.parts.log.raiseFormat(NAMES_FORMAT);
+  await rig.write(KEYS, () => Buffer.alloc(900));
+  await rig.flush();
+  await rig.open();
+  // This file system has no directories.
+  for (const path of ["/data", "/data/wal", "/data/tables"]) rig.files.open(path, "create").close();
+  const list = () => [...listUnreadable(readDirectory(rig.files, "/data"))];
+  expect(list()).toEqual([]);
+  flipBitAt(rig.files, tablePath("/data/tables", rig.parts.lsm.tables[0]!.id), 10_000);
+  const [table] = list();
+  const names = table!.keys.map(({ name }) => name);
+  // The last one begins the next block.
+  expect(await rig.read(names.slice(0, -1))).toEqual(new Set(["CorruptionError"]));
+  expect((await rig.read(KEYS.filter((key) => !names.includes(key)))).size).toBe(1);
+  const slots = [names[0]!, names.at(-1)!].map((name) => slotOfName(name, "crc32")).join("-");
+  const text = [...formatUnreadable(table!, "dkv", true)].join("");
+  expect(text).toContain(`db 0   "${names[0]}"`);
+  expect(text).toContain(`2023-11-14 22:13:20 UTC: dkv export <backup> keys.rdb --slots ${slots}`);
   await rig.store.close();
 });

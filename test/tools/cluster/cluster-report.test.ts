@@ -81,3 +81,10 @@ test.each(["stalled", "corrupt"])("a %s disk is shown as the node's health", (st
     diskHealth: state,
   });
 });
+
+test("a requested scrub and repairs are shown beside the health", () => {
+  const fields = { scrub_requested: "1", scrub_percent: "40", disk_repaired_files: "2" };
+  const picture = pictureOf(false, new Map(Object.entries(fields)));
+  expect(statusTable(picture, PLAIN)).toContain("online, scrub 40 %, 2 repaired");
+  expect(pictureJson(picture).sets[0]!.nodes[0]!.scrub).toMatchObject({ percent: 40 });
+});

@@ -116,6 +116,19 @@ groups:
         annotations:
           summary: "The data of {{ $labels.instance }} is corrupt."
           description: A replica takes a copy from a sound primary. If there is none, restore a backup. Check the disk.
+      - alert: DkvDiskRepaired
+        expr: increase(dkv_disk_repaired_files_total{job="dkv"}[1h]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has repaired a damaged file."
+          description: Its log names the file. Check the disk.
+      - alert: DkvScrubOverdue
+        expr: time() - (dkv_scrub_last_timestamp_seconds{job="dkv"} > 0) > 30 * 86400 and dkv_scrub_progress_ratio{job="dkv"} > 0
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "No scrub has ended for 30 days on {{ $labels.instance }}."
+          description: Damage in cold data stays unnoticed. Send SCRUB, and look at engine-scrub-seconds.
       - alert: DkvStalling
         expr: sum by (job, instance) (rate(dkv_event_loop_stalled_seconds_total{job="dkv"}[5m])) > 0.01
         for: 10m

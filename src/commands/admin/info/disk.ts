@@ -12,6 +12,8 @@ export function diskUseFields({ store, config, cluster, spill }: ServerContext):
     ["disk_wait_ms", Math.floor(health.waitMs)],
     ["disk_corrupt_tables", health.corruptTableCount],
     ["disk_has_lost_keys", health.hasLostKeys ? 1 : 0],
+    ["disk_repaired_files", scrub.repairCount],
+    ["scrub_requested", scrub.isRequested ? 1 : 0],
     ["scrub_percent", Math.floor(100 * scrub.progress)],
     ["scrub_last_time", scrub.lastRoundTime],
     ["disk_free_bytes", Math.floor(freeBytes)],

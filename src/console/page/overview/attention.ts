@@ -237,6 +237,12 @@ const FIGURE_RULES: readonly Rule<NodeFigures>[] = [
   },
   {
     tone: "warn",
+    says: ["has repaired damaged files", "have repaired damaged files"],
+    advice: "Check the disk. The log names the files.",
+    finds: ({ repairedFiles = 0 }) => repairedFiles > 0 && countOf(repairedFiles, "file"),
+  },
+  {
+    tone: "warn",
     says: ["has a nearly full disk", "have nearly full disks"],
     advice: "Free some space: writes are refused below `min-free-disk`.",
     finds: (it) => !it.areWritesRefused && isDiskShort(it) && freeText(it),
@@ -317,6 +323,12 @@ const FIGURE_RULES: readonly Rule<NodeFigures>[] = [
     says: ["receives a copy of the data", "receive a copy of the data"],
     advice: "A node counts for the quorum when it has caught up.",
     finds: ({ copiedShare }) => copiedShare !== undefined && `${Math.floor(100 * copiedShare)} %`,
+  },
+  {
+    tone: "neutral",
+    says: ["verifies its files", "verify their files"],
+    advice: "`SCRUB` has started this. Clients continue.",
+    finds: ({ scrubPercent }) => scrubPercent !== undefined && `${scrubPercent} %`,
   },
   {
     tone: "neutral",
