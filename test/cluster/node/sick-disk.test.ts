@@ -168,8 +168,8 @@ test("a recount ends at a writer and at its replicas, and keeps right counts as 
   set.expectWhole();
 });
 
-/** Makes a replica lose a hash, by a bit that is wrong for a moment. */
-function loseHash(set: SickSet, replica: Machine): void {
+/** Makes a replica lose a hash, by a bit that is wrong or unreadable for a moment. */
+function loseHash(set: SickSet, replica: Machine, isUnreadable = false): void {
   const { store } = set.writer.node!;
   const put = (field: string, value: string) => {
     const change = () => {
@@ -185,9 +185,12 @@ function loseHash(set: SickSet, replica: Machine): void {
   set.write(60);
   set.restart(replica);
   set.runUntil("a writer", () => replica.node!.member?.hearsWriter === true);
-  const { flip } = set.spoil(replica, "field-9");
+  const { path, offset, flip } = set.spoil(replica, "field-9");
+  const { badSectors } = replica.process.disk;
+  if (isUnreadable) badSectors.set(path, offset);
   put("balance", "1");
   set.runUntil("a loss", () => healthOf(replica).hasLostKeys, 1000);
+  badSectors.clear();
   flip();
 }
 
@@ -245,6 +248,12 @@ describe("corrupt data", () => {
   test("that has cost a replica a hash is replaced, though its tables read well again", () => {
     const set = new SickSet();
     loseHash(set, set.replicas[0]!);
+    set.expectWhole();
+  });
+
+  test("in a bad sector under a patch does not end a replica", () => {
+    const set = new SickSet();
+    loseHash(set, set.replicas[0]!, true);
     set.expectWhole();
   });
 

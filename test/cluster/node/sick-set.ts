@@ -53,7 +53,7 @@ export class SickSet extends LargeCluster {
     }
   }
 
-  /** Flips a bit of `text` in a file whose name ends so. Returns the file, and a function that takes that back. */
+  /** Flips a bit of `text` in a file whose name ends so. Returns its place, and a function that takes that back. */
   spoil({ process }: Machine, text: string, ending = ".table") {
     const [path, bytes] = [...process.disk.image()].find(
       ([name, content]) => name.endsWith(ending) && Buffer.from(content).includes(text),
@@ -61,7 +61,7 @@ export class SickSet extends LargeCluster {
     const offset = Buffer.from(bytes).indexOf(text);
     const flip = () => flipBitAt(process.life!.fileSystem, path, offset);
     flip();
-    return { path, flip };
+    return { path, offset, flip };
   }
 
   /** Damages a table, and runs until the node knows. */
