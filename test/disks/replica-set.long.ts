@@ -127,8 +127,8 @@ function runCell(set: ThreeNodes, cell: Cell, place: string): void {
   }
   set.awaitWhole();
   set.onExit = undefined;
-  // Only a start reads the other files.
-  if (isRunning && cell.kind.name !== "table") {
+  // Only a start reads the other files. It also ends the pause that doubles with each renewal of a node.
+  if (isRunning || cell.kind.name === "table") {
     set.kill(sick);
     sick.process.boot();
     set.awaitWhole();
