@@ -242,6 +242,11 @@ export class Config {
     return this.#given.has(name) || this.#changed.has(name);
   }
 
+  /** Whether CONFIG SET has changed any directive since the start. */
+  get hasChanges(): boolean {
+    return this.#changed.size > 0;
+  }
+
   /** Whether replies are those of Redis 7.4, where they differ from those of 7.0. */
   get isRedis74(): boolean {
     return this.get("redis-compatibility") === "7.4";

@@ -39,17 +39,21 @@ test.skipIf(MISSING !== "")(
     const untilTold = (cause: string) =>
       Promise.all([untilStatus(cause), first.untilLogged(cause)]);
     await untilStatus("only after it has reached ZooKeeper");
-    first.launch();
+    first.launch(["--user", "app on nopass +get ~*"]);
     await untilTold(`waiting for more nodes: 1 of 2 have joined (127.0.0.1:${first.port})`);
     await untilStatus(`:${second.port} does not answer`);
-
-    // As when separate servers are made one ensemble. The first node is never restarted by the test.
-    await cluster.zookeeper.loseData();
-    await first.untilLogged("it joins as a new node");
 
     const mistyped = `127.0.0.1:${cluster.zookeeper.servers[0]!.clientPort}/dvk`;
     second.launch(["--zookeeper", mistyped]);
     await untilStatus(`:${second.port} has zookeeper ${mistyped}`);
+    // By then it has kept the documents, which show that its cluster has not formed.
+    await second.untilLogged("waiting for more nodes");
+    expect(await second.ask("CONFIG", "SET", "requirepass", "only in memory")).toBe("OK");
+
+    // As when separate servers are made one ensemble. The first node is never restarted by the test.
+    await cluster.zookeeper.loseData();
+    await first.untilLogged("it joins as a new node");
+    await second.untilLogged("had not formed: restart this node");
 
     await restart(second, "--cluster-secret", "not that of the first node");
     await untilTold(`:${second.peerPort} has another cluster-secret`);

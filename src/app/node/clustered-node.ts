@@ -27,6 +27,7 @@ import type { ReplicationOptions } from "../../cluster/replication/options.ts";
 import { SocketTransport } from "../../cluster/transport/socket-transport.ts";
 import { WatchedTransport } from "../../cluster/transport/watched-transport.ts";
 import { DKV_VERSION } from "../../commands/shared/version.ts";
+import { readConfiguredUsers } from "../../execution/access/configured-users.ts";
 import type { Authority } from "../../execution/node-authority.ts";
 import { Replicaof } from "../../migration/load/replicaof.ts";
 import type { RoutedNode } from "../../routing/forward-unit.ts";
@@ -82,6 +83,8 @@ export class ClusteredNode implements RunningNode {
   readonly #parts: NodeParts;
   readonly #shape: SetShape;
   readonly #log: Logger;
+  /** Logs no warnings: the server does that when it reads the users. */
+  readonly #configuredUsers = () => readConfiguredUsers(this.#parts.config, () => undefined);
   #node!: ClusterNode;
   #server!: Server;
   #endSigns: (() => void) | undefined = undefined;
@@ -201,6 +204,7 @@ export class ClusteredNode implements RunningNode {
       random,
       shape,
       founderLog,
+      configuredUsers: this.#configuredUsers,
       databases: {
         configured: config.get("databases"),
         onRaised: (count) => config.adopt("databases", count),
@@ -307,10 +311,12 @@ export class ClusteredNode implements RunningNode {
 
   /** A cluster that never formed has nothing to recover. The next start joins the one that ZooKeeper has then (join-cluster.ts). */
   #restartIfUnformed(): void {
-    const { clock, restart } = this.#parts;
+    const { clock, config, restart } = this.#parts;
+    const place = { ...this.#parts, configuredUsers: this.#configuredUsers };
     const hasSets = this.#node.formerSetId !== "" || this.topology.value.sets.length > 0;
-    if (restart === undefined || hasSets || usageOf(this.#parts) !== "unformed") return;
-    const canRestart = restart.whyNot() === undefined;
+    if (restart === undefined || hasSets || usageOf(place) !== "unformed") return;
+    // A restart would undo CONFIG SET, also of requirepass.
+    const canRestart = !config.hasChanges && restart.whyNot() === undefined;
     this.#log.warn({}, `${UNFORMED_LOST}: ${canRestart ? "restarting" : "restart this node"}`);
     if (canRestart) clock.immediate(() => restart.begin("with data"));
   }

@@ -64,6 +64,7 @@ import { ModeChange } from "./mode-change.ts";
 import { ModeFollower } from "./mode-follower.ts";
 import { Registration } from "./registration.ts";
 import { goOnAlone } from "./take-over.ts";
+import type { ConfiguredUsers } from "./unused-directory.ts";
 
 const NONCE_BYTES = 16;
 const MOVE_ID_BYTES = 20;
@@ -123,6 +124,7 @@ export interface ClusterNodeOptions {
   readonly shape: SetShape;
   /** Set if the directory is a founder (founder.ts). */
   readonly founderLog?: FounderLog | undefined;
+  readonly configuredUsers?: ConfiguredUsers | undefined;
   readonly replication: ReplicationOptions;
   /** Undefined for a node without that directive. */
   readonly databases?: DatabaseSetting;
@@ -281,6 +283,7 @@ export class ClusterNode {
       shape: options.shape,
       slotHash: options.store.slotHash,
       founderLog: options.founderLog,
+      configuredUsers: options.configuredUsers,
       segmentBytes: options.store.segmentBytes,
       // A store has at least three segments, so the pool may exceed its share by half, which is bearable.
       segmentBytesMax: Math.max(options.store.segmentBytes, options.store.segmentPoolBytes / 2),

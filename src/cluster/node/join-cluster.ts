@@ -11,6 +11,7 @@
  *
  * A directory that has never had a set or a write is not bound by a mistyped path: it becomes a new node of the cluster that it
  * is given. Only a spare stays an orphan where no cluster has formed, since spares alone must not replace a lost cluster.
+ * Users that the configuration would not bring back bind a directory as data does.
  *
  * No cluster is created while orphans or a recovery are there. An empty node may have come before them: its cluster counts as
  * missing for an orphan until it has a set.
@@ -63,7 +64,7 @@ import {
 import { type KeptContent, readKept } from "../orphan/kept-documents.ts";
 import { giveUpData } from "./leave-set.ts";
 import { MemberFile, type StartConditions } from "./member-file.ts";
-import { usageOf } from "./unused-directory.ts";
+import { type ConfiguredUsers, usageOf } from "./unused-directory.ts";
 
 const COPY_FILE = "COPY";
 const RETRY_MS = 200;
@@ -73,7 +74,9 @@ const SEED_BYTES = 8;
 const AWAITS_RECOVERY =
   "ZooKeeper has no cluster, but nodes of a former one are there: this node waits for `dkv cluster recover`. To make a new cluster, use another path in the directive zookeeper";
 const BEGINS_AGAIN =
-  "this directory has no data, and its former cluster is not at this ZooKeeper path: it joins as a new node, without the users of that cluster";
+  "this directory has no data, and its former cluster is not at this ZooKeeper path: it joins as a new node";
+const KEEPS_USERS =
+  "this node has no data, but users that its configuration lacks, so it joins no other cluster. To give them up, stop it, set requirepass or aclfile, and empty its directory";
 const ORPHANED_SPARE =
   "this node has no replica set and no data: if it is meant for a new cluster, stop it and empty its directory";
 
@@ -90,6 +93,7 @@ export interface JoinOptions {
   readonly slotHash?: SlotHash | undefined;
   /** Set if the directory is a founder (founder.ts), or was restored for a set. */
   readonly founderLog?: FounderLog | undefined;
+  readonly configuredUsers?: ConfiguredUsers | undefined;
   /** The size of segments that this node would choose, and the largest for which it has memory. */
   readonly segmentBytes: number;
   readonly segmentBytesMax: number;
@@ -165,7 +169,8 @@ function releaseUnused(
   found: ClusterDocument | undefined,
 ): boolean {
   const usage = found?.id === state.clusterId ? "used" : usageOf(options);
-  if (usage === "used") return false;
+  if (usage === "has users") options.logger.warn({ cluster: state.clusterId }, KEEPS_USERS);
+  if (usage === "used" || usage === "has users") return false;
   const isReleased = usage === "unformed" || found !== undefined;
   options.logger.warn({ cluster: state.clusterId }, isReleased ? BEGINS_AGAIN : ORPHANED_SPARE);
   if (isReleased) giveUpData(options.fileSystem, options.directory);

@@ -7,14 +7,20 @@ import type { SlotHash } from "../../../src/base/slots/slot.ts";
 import {
   clusterDocument,
   replicaSetDocument,
+  usersDocument,
   withMode,
 } from "../../../src/cluster/coordination/documents.ts";
-import { CLUSTER_PATH, setPath } from "../../../src/cluster/coordination/paths.ts";
+import { CLUSTER_PATH, setPath, USERS_PATH } from "../../../src/cluster/coordination/paths.ts";
 import { setIdOf } from "../../../src/cluster/formation/retired-set.ts";
-import { joinCluster, markAsCopy } from "../../../src/cluster/node/join-cluster.ts";
+import {
+  type JoinOptions,
+  joinCluster,
+  markAsCopy,
+} from "../../../src/cluster/node/join-cluster.ts";
 import { MEMBER_FILE } from "../../../src/cluster/node/member-file.ts";
 import { KeptDocuments } from "../../../src/cluster/orphan/kept-documents.ts";
 import { openIdentity } from "../../../src/store/directory/identity.ts";
+import { USERS_FILE, writeUsersFile } from "../../../src/store/directory/users-file.ts";
 import { MemoryFileSystem } from "../../support/memory-file-system.ts";
 import { CoordinatedWorld } from "./coordinated-world.ts";
 
@@ -28,12 +34,12 @@ function join(
   world: CoordinatedWorld,
   fileSystem: MemoryFileSystem,
   replicationFactor = 1,
-  segments = SEGMENTS,
+  settings: Pick<JoinOptions, keyof typeof SEGMENTS | "configuredUsers"> = SEGMENTS,
   coordinator = world.connect(),
 ) {
   const { clock } = world;
   return joinCluster({
-    ...segments,
+    ...settings,
     ...{ coordinator, fileSystem, directory: DIRECTORY, clock, logger: world.logger },
     shape: { initialSets: 1, replicationFactor, writeQuorum: 1 },
     conditions: { bootId: BOOT_ID, isExposed: false },
@@ -311,7 +317,7 @@ test("what cannot be reached now is waited for", () => {
 });
 
 describe("a directory that has had no set", () => {
-  function mistaken(setsFormed = 0) {
+  function mistaken(setsFormed = 0, hadUsers = false) {
     const [wrong, right] = [new CoordinatedWorld(SEED), new CoordinatedWorld(SEED + 1)];
     const fileSystem = new MemoryFileSystem();
     const { file, storeRandom } = wrong.settled(join(wrong, fileSystem));
@@ -320,6 +326,14 @@ describe("a directory that has had no set", () => {
     const place = { fileSystem, directory: DIRECTORY, clock, logger };
     const kept = new KeptDocuments({ ...place, setId: () => "", onFatal: reportError }, undefined);
     void kept.note(CLUSTER_PATH, clusterDocument.encode({ ...clusterIn(wrong), setsFormed }), 0);
+    const users = usersDocument.encode({
+      format: 1,
+      version: 1,
+      usersVersion: 1,
+      holders: [],
+      users: [],
+    });
+    if (hadUsers) void kept.note(USERS_PATH, users, 0);
     wrong.settled(kept.close());
     return { wrong, right, fileSystem, file };
   }
@@ -353,6 +367,32 @@ describe("a directory that has had no set", () => {
     right.settled(coordinator.write(CLUSTER_PATH, formed, 0));
     expect(right.settled(join(right, fileSystem)).clusterId).toBe(clusterIn(right).id);
   });
+
+  test("stays in its cluster until the configuration has its users", () => {
+    const { right, fileSystem, file } = mistaken();
+    const lines = new Map([["default", "off"]]);
+    writeUsersFile(fileSystem, DIRECTORY, { clusterId: file.state.clusterId, version: 1, lines });
+    const joinWith = (configuredUsers: JoinOptions["configuredUsers"]) =>
+      right.settled(join(right, fileSystem, 1, { ...SEGMENTS, configuredUsers }));
+    const unreadable = () => {
+      throw new StartupError("the aclfile has a mistake");
+    };
+    for (const read of [() => undefined, () => new Map([["default", "on nopass"]]), unreadable])
+      expect(joinWith(read).isLost).toBe(true);
+    expect(fileSystem.exists(`${DIRECTORY}/${USERS_FILE}`)).toBe(true);
+    expect(right.lines.join()).toContain("users that its configuration lacks");
+    expect(joinWith(() => lines).clusterId).toBe(clusterIn(right).id);
+  });
+
+  test.each(["missing", "damaged"])(
+    "stays in its cluster if its copy of the users is %s",
+    (state) => {
+      const { right, fileSystem } = mistaken(0, state === "missing");
+      if (state === "damaged")
+        writeSmallFile(fileSystem, `${DIRECTORY}/${USERS_FILE}`, "x", "synced");
+      expect(right.settled(join(right, fileSystem)).isLost).toBe(true);
+    },
+  );
 
   test("keeps its promise to a recovery", () => {
     const { wrong, right, fileSystem, file } = mistaken();
