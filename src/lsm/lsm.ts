@@ -9,6 +9,7 @@
  * Reads are synchronous and see one version per turn.
  */
 
+import { joined } from "./manifest/level-pieces.ts";
 import { assert } from "../base/assert.ts";
 import type { CorruptionError } from "../base/errors.ts";
 import { SPACE_COUNT, STORED_SLOT_COUNT } from "../base/slots/database.ts";
@@ -272,17 +273,12 @@ export class Lsm {
 
   /** All tables. */
   get tables(): readonly TableMeta[] {
-    return this.#tables.state.levels.flat();
+    return joined(this.#tables.state.levels);
   }
 
-  /** The tables in which something expires. */
-  get expiringTables(): readonly TableMeta[] {
-    return this.#tables.version.levels.flatMap((level) => level.expiring);
-  }
-
-  /** Records in tables that carry an expiry, for statistics. O(tables). */
+  /** Records in tables that carry an expiry, for statistics. */
   expiring(nowMs: number): ExpirySummary {
-    return summarizeExpiry(this.expiringTables, nowMs);
+    return summarizeExpiry(this.#tables.state.levels, nowMs);
   }
 
   /**
@@ -374,7 +370,7 @@ export class Lsm {
   /** The tables as the manifest names them now; their files stay until release(). REQUIRES: that is before close(). */
   snapshot(): { readonly state: VersionState; release(): void } {
     const { state } = this.#tables;
-    return { state, release: this.#tables.retain(state.levels.flat()) };
+    return { state, release: this.#tables.retainAll() };
   }
 
   /** Keeps the file of a table that the manifest names now, until the returned function is called. */
@@ -446,7 +442,7 @@ export class Lsm {
     // Recovery flushes a log that is longer than memory. Stray files may have the ids of the new tables.
     this.#beginTables();
     const { state } = this.#tables;
-    const release = this.#tables.retain(state.levels.flat());
+    const release = this.#tables.retainAll();
     this.#flushing = true;
     this.#flushProgress[0] = 0;
     try {
@@ -512,7 +508,7 @@ export class Lsm {
 
   async #resolve(sources: readonly FlushSource[], withReplaced: boolean): Promise<StorageResult> {
     const { state } = this.#tables;
-    const release = this.#tables.retain(state.levels.flat());
+    const release = this.#tables.retainAll();
     try {
       return await this.#options.executor.run({
         kind: "resolve",
@@ -702,6 +698,7 @@ export class Lsm {
 }
 
 function coveredTables(state: VersionState, deletions: readonly RangeDeletion[]): number[] {
+  if (deletions.length === 0) return [];
   const tables = state.levels.flat();
   return tables
     .filter((table) => deletions.some((deletion) => hidesAll(deletion, table)))

@@ -132,7 +132,7 @@ export class Recount {
     }
     const { state } = this.#tables;
     const { levels, rangeDeletions, flushedSequence } = state;
-    const release = this.#tables.retain(levels.flat());
+    const release = this.#tables.retainAll();
     deleted.fill(0);
     const { counts = [] } = await executor
       .run({ kind: "recount", directory, levels, rangeDeletions, firstSlot, bytes, cancelled })

@@ -1,12 +1,13 @@
 /** Has the Worker search the tables for keys to remove: expired ones (sweep-job.ts) and victims of eviction (victim-job.ts). */
 
+import { LevelSummary, levelSum, piecesOf } from "./manifest/level-pieces.ts";
 import { CorruptionError } from "../base/errors.ts";
 import type { FoundKeys } from "./keys/found-keys.ts";
 import type { LsmOptions } from "./lsm-options.ts";
-import type { TableMeta } from "./manifest/version-edit.ts";
+import { listsAround, type TableMeta } from "./manifest/version-edit.ts";
 import { tableIdOf } from "./table/table-writer.ts";
 import type { LsmTuning } from "./tuning.ts";
-import { totalPlainBytes } from "./versions/plain-bytes.ts";
+import { plainBytes } from "./versions/plain-bytes.ts";
 import type { TableStore } from "./versions/table-store.ts";
 import type { VictimSearch, Victims } from "./worker/storage-job.ts";
 import { reviveError } from "./worker/storage-message.ts";
@@ -15,6 +16,7 @@ import { reviveError } from "./worker/storage-message.ts";
 const MEMORY_SHARE = 0.125;
 const GROUP_BLOCKS_MAX = 1024;
 const JOB_TABLES_MAX = 256;
+const NEVER = Number.POSITIVE_INFINITY;
 
 export class TableSweeps {
   readonly #options: LsmOptions;
@@ -22,6 +24,13 @@ export class TableSweeps {
   readonly #tables: TableStore;
   /** For tables that have been swept. */
   #dueMs = new WeakMap<TableMeta, number>();
+  readonly #earliestMs = new LevelSummary<TableMeta, number>(
+    (piece) => Math.min(...piece.map((table) => this.#dueOf(table))),
+    (times) => Math.min(...times),
+  );
+  readonly #expiringBytes = levelSum((table: TableMeta) =>
+    this.#firstDueOf(table) === NEVER ? 0 : plainBytes(table),
+  );
   #sweeping: Promise<unknown> | undefined = undefined;
   #searching: Promise<unknown> | undefined = undefined;
   /** Ids of tables that searches for victims leave out. */
@@ -49,8 +58,8 @@ export class TableSweeps {
   async #search(search: VictimSearch): Promise<Victims> {
     const { executor, directory } = this.#options;
     const { levels: all, rangeDeletions } = this.#tables.state;
-    const levels = all.map((tables) => tables.filter(({ id }) => !this.#damaged.has(id)));
-    const release = this.#tables.retain(levels.flat());
+    const levels = this.#damaged.size === 0 ? all : all.map((tables) => tables.filter(({ id }) => !this.#damaged.has(id)));
+    const release = this.#tables.retainAll();
     try {
       return (await executor.run({ kind: "victims", directory, levels, rangeDeletions, search }))
         .victims!;
@@ -70,26 +79,34 @@ export class TableSweeps {
 
   /** Returns more keys that have expired by `clockMs`; undefined if all have been reported. One call at a time. */
   next(clockMs: number): Promise<FoundKeys> | undefined {
-    const expiring = this.#tables.version.levels
-      .flatMap((level) => level.expiring)
-      .filter((table) => table.expiringCount > 0 || this.#dueOf(table) > 0);
-    const due = expiring.filter((table) => this.#dueOf(table) <= clockMs);
+    const hasDue = (tables: readonly TableMeta[]) => this.#earliestMs.of(tables, this.#dueMs) <= clockMs;
+    const due = this.#tables.state.levels
+      .filter(hasDue)
+      .flatMap(piecesOf)
+      .filter(hasDue)
+      .flatMap((piece) => piece.filter((table) => this.#dueOf(table) <= clockMs));
     if (due.length === 0) return undefined;
     // A first sweep takes long, so the others come before it.
     due.sort((a, b) => Number(this.#dueMs.has(b)) - Number(this.#dueMs.has(a)));
-    const sweep = this.#sweep(due.slice(0, JOB_TABLES_MAX), clockMs, this.#groupBlocks(expiring));
+    const sweep = this.#sweep(due.slice(0, JOB_TABLES_MAX), clockMs, this.#groupBlocks());
     this.#sweeping = sweep;
     return sweep;
   }
 
   #dueOf(table: TableMeta): number {
-    return this.#dueMs.get(table) ?? this.#tables.version.reader(table).properties.minExpiryMs ?? 0;
+    return this.#dueMs.get(table) ?? this.#firstDueOf(table);
   }
 
-  /** Blocks per entry with which the timetables of these tables fit their memory. */
-  #groupBlocks(tables: readonly TableMeta[]): number {
+  #firstDueOf(table: TableMeta): number {
+    const { minExpiryMs } = this.#tables.version.reader(table).properties;
+    return minExpiryMs ?? (table.expiringCount > 0 ? 0 : NEVER);
+  }
+
+  /** Blocks per entry with which the timetables of all tables fit their memory. */
+  #groupBlocks(): number {
     const { blockBytes, tableMemoryBytes } = this.#tuning;
-    const bytes = (totalPlainBytes(tables) / blockBytes) * Float64Array.BYTES_PER_ELEMENT;
+    const tableBytes = this.#tables.state.levels.reduce((sum, level) => sum + this.#expiringBytes.of(level), 0);
+    const bytes = (tableBytes / blockBytes) * Float64Array.BYTES_PER_ELEMENT;
     return Math.min(GROUP_BLOCKS_MAX, Math.ceil(bytes / (tableMemoryBytes * MEMORY_SHARE)));
   }
 
@@ -111,6 +128,8 @@ export class TableSweeps {
       });
       const { keys, dueMs, blocksRead, damage } = swept!;
       for (const [index, ms] of dueMs.entries()) known.set(tables[index]!, ms);
+      const positions = tables.map((table) => table.minPosition);
+      this.#earliestMs.forget(listsAround(this.#tables.state.levels, positions));
       this.blocksRead += blocksRead;
       if (damage !== undefined) this.#options.onDamage?.(reviveError(damage) as CorruptionError);
       return keys;

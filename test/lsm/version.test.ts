@@ -23,8 +23,7 @@ class Rig {
   newTable(minPosition, width) {
     const id = this.handles.size + 1;
     const properties = {
-      expiringCount: Number(id % 3 === 0),
-      minExpiryMs: id % 5 === 0 ? 1 : undefined,
+      keyCount: id % 3,
       farParts: id % 4 === 0 ? [["owner", 1, 1]] : undefined,
     };
     const get = () => {
@@ -67,17 +66,15 @@ test.each([1, 2, 3])("a level equals a plain list after random edits, seed %d", 
     const bytes = totalBytes(tables);
     expect(level).toMatchObject({ tables, bytes, plainBytes: bytes, recordCount: bytes / 7 });
     expect(new Set(level.withFarParts)).toEqual(new Set(tables.filter(({ id }) => id % 4 === 0)));
-    expect(new Set(level.expiring)).toEqual(
-      new Set(tables.filter(({ id }) => id % 3 === 0 || id % 5 === 0)),
-    );
+    expect(level.withKeys).toEqual(tables.filter(({ id }) => id % 3 > 0));
     const idAt = (at) =>
       tables.find((table) => overlaps(table, { minPosition: at, maxPosition: at }))?.id;
     expect(positions.map((at) => level.tableAt(at)?.id)).toEqual(positions.map(idAt));
   }
 });
 
-test("the rewrite of a table reads as few tables among 30,000 as among 10", () => {
-  const [few, many] = [10, 30_000].map((length) => {
+test("the rewrite of a table reads as few tables among 30,000 as among 128", () => {
+  const [few, many] = [128, 30_080].map((length) => {
     const rig = new Rig();
     rig.apply(
       Array.from({ length }, (_, at) => rig.newTable(at, 0)),
@@ -88,4 +85,20 @@ test("the rewrite of a table reads as few tables among 30,000 as among 10", () =
     return rig.readerCount;
   });
   expect(many).toBe(few);
+});
+
+test("a level of many pieces finds its tables after wide edits", () => {
+  const [rig, random] = [new Rig(), new SimRandom(1)];
+  const byPosition = new Array(2000).fill(undefined);
+  for (let round = 0; round < 60; round++) {
+    const start = random.below(1500);
+    const end = start + random.below(500);
+    const removed = byPosition.slice(start, end).filter(Boolean);
+    const share = random.pick([0, 0.1, 1]);
+    for (let at = start; at < end; at++)
+      byPosition[at] = random.chance(share) ? rig.newTable(at, 0) : undefined;
+    expect(rig.apply(byPosition.slice(start, end).filter(Boolean), removed)).toBeUndefined();
+    expect(rig.level.tables).toEqual(byPosition.filter(Boolean));
+    expect(byPosition.map((_, at) => rig.level.tableAt(at)?.id)).toEqual(byPosition.map((table) => table?.id));
+  }
 });

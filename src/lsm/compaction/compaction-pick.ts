@@ -1,4 +1,5 @@
 /** What the pickers of compactions are given, and what they return. */
+import type { Candidates } from "./candidates.ts";
 import type { TableMeta } from "../manifest/version-edit.ts";
 
 export type PickReason =
@@ -39,6 +40,9 @@ export interface PickerInput {
   deadBytes(table: TableMeta): number;
   /** Bytes of older tables that this one has replaced or deleted, about, before compression. */
   replacedBytes(table: TableMeta): number;
+  /** These two give the same answers for a whole level at once. Without them every table is asked. */
+  readonly candidates?: Pick<Candidates, "withGarbage" | "withDead">;
+  replacedByEach?(level: readonly TableMeta[]): readonly number[];
   readonly space: Space;
   /** The table takes part in nothing: it is damaged, or another job is in its way. */
   isBlocked(table: TableMeta): boolean;

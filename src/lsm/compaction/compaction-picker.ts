@@ -21,6 +21,7 @@
  * Levels and jobs are measured before compression, dead shares and room on the disk after it.
  */
 
+import { levelSum, piecesOf } from "../manifest/level-pieces.ts";
 import {
   firstTableFrom,
   LEVEL_COUNT,
@@ -42,6 +43,7 @@ import {
   level0Depth,
   levelBytes,
   levelTargets,
+  mergeSizes,
   spanned,
 } from "./level-shape.ts";
 
@@ -104,6 +106,11 @@ function replacedBytes(input: PickerInput, tables: readonly TableMeta[]): number
   return sum;
 }
 
+function replacedByEach(input: PickerInput, level: number): readonly number[] {
+  const tables = input.levels[level]!;
+  return input.replacedByEach?.(tables) ?? tables.map(input.replacedBytes);
+}
+
 /** The bytes of tables, or what they have replaced if that is more. */
 function weight(input: PickerInput, tables: readonly TableMeta[]): number {
   return Math.max(totalPlainBytes(tables), replacedBytes(input, tables));
@@ -157,7 +164,8 @@ function pickBySize(
   const targets = levelTargets(levels, tuning);
   const due: { level: number; ratio: number }[] = [];
   for (let level = base; level < LEVEL_COUNT - 1; level++) {
-    const bytes = weight(input, levels[level]!);
+    const replaced = replacedByEach(input, level).reduce((sum, each) => sum + each, 0);
+    const bytes = Math.max(levelBytes(levels[level]!), replaced);
     const ratio = bytes / Math.max(1, levelBytes(levels[level + 1]!));
     if (bytes > targets[level]! && ratio > ratioMin) due.push({ level, ratio });
   }
@@ -177,18 +185,17 @@ function pickCheapest(
 ): CompactionPick | undefined {
   const below = input.levels[level + 1]!;
   let best: { upper: TableMeta; lower: TableMeta[]; price: number } | undefined;
-  // Both levels are in order, so one pass finds the tables below each.
-  let first = 0;
-  for (const table of input.levels[level]!) {
-    while (first < below.length && below[first]!.maxPosition < table.minPosition) first++;
-    let end = first;
-    let bytes = 0;
-    while (end < below.length && below[end]!.minPosition <= table.maxPosition)
-      bytes += plainBytes(below[end++]!);
-    const price = bytes / Math.max(1, plainBytes(table), input.replacedBytes(table));
-    if (best !== undefined && price >= best.price) continue;
-    const lower = below.slice(first, end);
-    if (![table, ...lower].some(input.isBlocked)) best = { upper: table, lower, price };
+  const replaced = replacedByEach(input, level);
+  let index = 0;
+  for (const piece of piecesOf(input.levels[level]!)) {
+    const { upperBytes, lowerBytes } = mergeSizes(piece, below);
+    for (let at = 0; at < piece.length; at++) {
+      const price = lowerBytes[at]! / Math.max(1, upperBytes[at]!, replaced[index++]!);
+      if (best !== undefined && price >= best.price) continue;
+      const upper = piece[at]!;
+      const lower = spanned(below, [upper]);
+      if (![upper, ...lower].some(input.isBlocked)) best = { upper, lower, price };
+    }
   }
   if (best === undefined) return undefined;
   return compaction(input, {
@@ -204,7 +211,8 @@ function pickGarbage(input: PickerInput, base: number): CompactionPick | undefin
   const { levels } = input;
   const last = lastLevel(levels);
   for (let level = 0; level < LEVEL_COUNT; level++) {
-    for (const table of levels[level]!) {
+    const tables = levels[level]!;
+    for (const table of input.candidates?.withGarbage(tables, level === last) ?? tables) {
       const hidden = input.hiddenRecords(table);
       const isHidden =
         hidden > 0 && (input.areDeletionsResting || hidden >= table.recordCount * HIDDEN_SHARE);
@@ -256,9 +264,12 @@ function deadShare(input: PickerInput, tables: readonly TableMeta[]): number {
   return tables.reduce((sum, table) => sum + input.deadBytes(table), 0) / totalBytes(tables);
 }
 
+const fileBytes = levelSum((table: TableMeta) => table.bytes);
+
 function mayReclaim(input: PickerInput, job: CompactionPick, limits: ReclaimLimits): boolean {
   const tables = inputsOf(job);
-  const isSmall = totalBytes(tables) <= totalBytes(input.levels.flat()) * limits.jobShareMax;
+  const allBytes = input.levels.reduce((sum, level) => sum + fileBytes.of(level), 0);
+  const isSmall = totalBytes(tables) <= allBytes * limits.jobShareMax;
   return isSmall && ![...tables, ...job.newer].some(input.isBlocked);
 }
 
@@ -276,7 +287,7 @@ function pickDeep(
   const tables = [...upper, ...lower];
   const newer = levels
     .slice(0, level)
-    .flat()
+    .flatMap((run, at) => (at === 0 ? run : spanned(run, tables)))
     .filter((other) => tables.some((each) => overlaps(other, each)));
   return {
     kind: "compact",
@@ -358,6 +369,11 @@ export function pickOutdated(
   return undefined;
 }
 
+/** As overlapGroups(), but reads a level below level 0 only as far as its groups are taken. */
+function groupsOf(levels: PickerInput["levels"], level: number): Iterable<TableMeta[]> {
+  return level === 0 ? overlapGroups(levels[0]!) : levels[level]!.values().map((table) => [table]);
+}
+
 /** The smallest job that takes the first wanted table of `level` one level down. */
 export function pickDown(
   input: PickerInput,
@@ -366,7 +382,7 @@ export function pickDown(
 ): CompactionPick | undefined {
   const { levels, tuning } = input;
   const outputLevel = level === 0 ? baseLevel(levels, tuning) : level + 1;
-  for (const group of overlapGroups(levels[level]!)) {
+  for (const group of groupsOf(levels, level)) {
     if (!group.some(isWanted)) continue;
     const upper = group.sort((a, b) => b.maxSequence - a.maxSequence);
     const lower = spanned(levels[outputLevel]!, upper);

@@ -5,6 +5,8 @@
  * executor can advance, if the disk has ample room for all their jobs.
  */
 
+import { levelSelection } from "../manifest/level-pieces.ts";
+import { Candidates } from "./candidates.ts";
 import { assert } from "../../base/assert.ts";
 import { CorruptionError } from "../../base/errors.ts";
 import { STORED_SLOT_COUNT } from "../../base/slots/database.ts";
@@ -117,6 +119,17 @@ export class Compactor {
   readonly #options: CompactorOptions;
   readonly #room: DiskRoom;
   readonly #dead = new DeadBytes();
+  readonly #candidates = new Candidates({
+    hiddenRecords: (table) => this.#hiddenRecords(table, this.#options.tables.state.rangeDeletions),
+    deadBytes: (table) => this.#deadBytes(table),
+    replacedBytes: (table) => this.#dead.replacedBy(table),
+    hiddenCondition: () => this.#options.tables.state.rangeDeletions,
+    deadCondition: () => this.#options.farParts.deadCount,
+  });
+  /** By level. */
+  readonly #outdated = Array.from({ length: LEVEL_COUNT }, (_, level) =>
+    levelSelection((table: TableMeta) => this.#options.isOutdated!(table, level)),
+  );
   #levels: VersionState["levels"] | undefined = undefined;
   #space: Space = "busy";
   #reclaiming: (ReclaimGoal & { readonly done: () => void }) | undefined = undefined;
@@ -272,7 +285,8 @@ export class Compactor {
     if (this.#levels === levels) return;
     this.#levels = levels;
     const { version } = this.#options.tables;
-    this.#dead.update(levels, (table) => version.reader(table).properties.replaced);
+    const changed = this.#dead.update(levels, (table) => version.reader(table).properties.replaced);
+    this.#candidates.forget(levels, changed);
   }
 
   #again(): void {
@@ -287,7 +301,7 @@ export class Compactor {
 
   /** What is due and has room. */
   #next(): CompactionPick | undefined {
-    if (this.#full?.leftOf(this.#options.tables.state.levels).length === 0) this.#endFull("ok");
+    if (this.#full?.leftBytes(this.#options.tables.state.levels) === 0) this.#endFull("ok");
     if (this.#running.count > 0) return this.#nextBeside();
     return this.#nextCorrupt() ?? this.#nextNeeded() ?? this.#nextOfFull() ?? this.#nextOutdated();
   }
@@ -329,8 +343,13 @@ export class Compactor {
   }
 
   #nextOutdated(): CompactionPick | undefined {
-    const { isOutdated } = this.#options;
-    const job = isOutdated && pickOutdated(this.#pickerInput(), isOutdated);
+    const { isOutdated, layout, tables } = this.#options;
+    if (isOutdated === undefined) return undefined;
+    // In level 0 the answer also depends on the load.
+    const levels = tables.state.levels.map((all, level) =>
+      level === 0 ? all : this.#outdated[level]!.of(all, layout.settings),
+    );
+    const job = pickOutdated({ ...this.#pickerInput(), levels }, isOutdated);
     return job !== undefined && this.#mayAfford(job) ? job : undefined;
   }
 
@@ -384,9 +403,9 @@ export class Compactor {
   }
 
   async #removeAllDead(): Promise<void> {
-    await this.#options.tables.apply(({ levels }) => {
-      const removed = levels
-        .flat()
+    await this.#options.tables.apply(() => {
+      const removed = this.#options.tables.version.levels
+.flatMap((level) => level.withFarParts)
         .filter((table) => this.#isAllDead(table))
         .map(({ id }) => id);
       return removed.length === 0 ? undefined : { added: [], removed };
@@ -454,6 +473,8 @@ export class Compactor {
       hiddenRecords: (table) => this.#hiddenRecords(table, rangeDeletions),
       deadBytes: (table) => this.#deadBytes(table),
       replacedBytes: (table) => this.#dead.replacedBy(table) * expansion,
+      candidates: this.#candidates,
+      replacedByEach: (level) => this.#candidates.replacedByEach(level).map((bytes) => bytes * expansion),
       // A merge of everything frees the rest, too.
       space: this.#goesOn !== undefined && this.#space === "resting" ? "busy" : this.#space,
       isBlocked: (table) => this.#options.corruption.isBlocked(table.id),
@@ -488,7 +509,7 @@ export class Compactor {
           // Older records may still come from memory until then.
           deletion.sequence < state.flushedSequence &&
           state.levels.every((tables) =>
-            tables.every((table) => this.#hiddenRecords(table, [deletion]) === 0),
+            this.#candidates.withGarbage(tables, false).every((table) => this.#hiddenRecords(table, [deletion]) === 0),
           ),
       )
       .map((deletion) => deletion.sequence);

@@ -4,12 +4,16 @@
  * place. After a restart that part is forgotten, until merges come by.
  */
 
+import { levelSum, tablesNotIn } from "../manifest/level-pieces.ts";
 import type { TableMeta } from "../manifest/version-edit.ts";
-import { sharedEnds, totalBytes } from "../manifest/version-edit.ts";
+import { totalBytes } from "../manifest/version-edit.ts";
 import type { ReplacedList, ReplacedPart } from "../table/replaced-bytes.ts";
 
 /** Merged tables of which the successors are known: those that a flush may name which began before the merge ended. */
 const SUCCESSORS_MAX = 4096;
+
+const fileBytes = levelSum((table: TableMeta) => table.bytes);
+const recordCounts = levelSum((table: TableMeta) => table.recordCount);
 
 interface Successors {
   readonly tables: readonly TableMeta[];
@@ -28,8 +32,8 @@ export class DeadBytes {
   #levels: readonly (readonly TableMeta[])[] = [];
   /** By table id. */
   readonly #minPositions = new Map<number, number>();
-  /** Mean of the last level, once it was needed. */
-  #recordBytes: number | undefined = undefined;
+  /** By table id: the tables whose entry of #sums includes it. */
+  readonly #summedBy = new Map<number, Set<number>>();
 
   /** Bytes of the table that newer ones have replaced. */
   of(table: TableMeta): number {
@@ -42,7 +46,11 @@ export class DeadBytes {
     if (known !== undefined) return known;
     const replaced = this.#replaced.get(table.id);
     let sum = 0;
-    for (const [id, bytes] of replaced ?? []) if (this.#replaced.has(id)) sum += bytes;
+    for (const [id, bytes] of replaced ?? []) {
+      if (!this.#replaced.has(id)) continue;
+      sum += bytes;
+      this.#summedBy.set(id, (this.#summedBy.get(id) ?? new Set<number>()).add(table.id));
+    }
     // An earlier version wrote it: each tombstone stands for a record like the others.
     if (replaced === undefined) sum = table.tombstoneCount * this.#meanRecordBytes();
     this.#sums.set(table.id, sum);
@@ -51,13 +59,7 @@ export class DeadBytes {
 
   #meanRecordBytes(): number {
     const last = this.#levels.findLast((level) => level.length > 0) ?? [];
-    this.#recordBytes ??=
-      totalBytes(last) /
-      Math.max(
-        1,
-        last.reduce((sum, table) => sum + table.recordCount, 0),
-      );
-    return this.#recordBytes;
+    return fileBytes.of(last) / Math.max(1, recordCounts.of(last));
   }
 
   /** What the inputs of a merge have replaced in tables that are none of them, by position. */
@@ -80,23 +82,23 @@ export class DeadBytes {
       this.#successors.delete(this.#successors.keys().next().value!);
   }
 
-  /** The tables are these now; `replacedOf` reads the properties of one. */
+  /** The tables are these now; `replacedOf` reads the properties of one. Returns the positions of tables with new figures. */
   update(
     levels: readonly (readonly TableMeta[])[],
     replacedOf: (table: TableMeta) => ReplacedList | undefined,
-  ): void {
+  ): number[] {
     const before = this.#levels;
-    const tables = levels.flatMap((each, at) => differing(each, before[at] ?? []));
+    const tables = levels.flatMap((each, at) => tablesNotIn(each, before[at] ?? []));
     this.#levels = levels;
-    this.#recordBytes = undefined;
-    this.#sums.clear();
     const added = tables.filter(({ id }) => !this.#replaced.has(id));
     const gone = new Set(
-      before.flatMap((each, at) => differing(each, levels[at]!)).map(({ id }) => id),
+      before.flatMap((each, at) => tablesNotIn(each, levels[at]!)).map(({ id }) => id),
     );
     for (const { id } of tables) gone.delete(id);
     // First what merged tables had replaced in one another, so that only what is still true goes on.
-    this.#change(this.#replacedIn([...gone]), -1);
+    const undone = this.#replacedIn([...gone]);
+    this.#change(undone, -1);
+    const resummed = [...gone].flatMap((id) => this.#forgetSums(id));
     for (const table of added) this.#replaced.set(table.id, replacedOf(table));
     for (const table of added) this.#minPositions.set(table.id, table.minPosition);
     const changes = this.#replacedIn(added.map(({ id }) => id));
@@ -108,6 +110,17 @@ export class DeadBytes {
       if (dead > 0 && this.#successors.get(id)?.isClean === false) add(changes, id, dead);
     }
     this.#change(changes, 1);
+    const changed = new Set([...undone.keys(), ...changes.keys(), ...resummed]);
+    return [...changed].flatMap((id) => this.#minPositions.get(id) ?? []);
+  }
+
+  /** Forgets the sum of a table that has gone, and the sums that include it. Returns the ids of their tables. */
+  #forgetSums(goneId: number): number[] {
+    const ids = [goneId, ...(this.#summedBy.get(goneId) ?? [])];
+    for (const id of ids) this.#sums.delete(id);
+    this.#summedBy.delete(goneId);
+    for (const [older] of this.#replaced.get(goneId) ?? []) this.#summedBy.get(older)?.delete(goneId);
+    return ids;
   }
 
   /** Returns the bytes that these tables have replaced, by the id of the older table. */
@@ -133,12 +146,6 @@ export class DeadBytes {
       if (this.#replaced.has(id))
         this.#dead.set(id, Math.max(0, (this.#dead.get(id) ?? 0) + sign * bytes));
   }
-}
-
-/** Returns `tables` without the start and the end that they share with `others`. */
-function differing(tables: readonly TableMeta[], others: readonly TableMeta[]): TableMeta[] {
-  const { head, tail } = sharedEnds(tables, others);
-  return tables.slice(head, tables.length - tail);
 }
 
 function add(sums: Map<number, number>, id: number, bytes: number): void {

@@ -20,7 +20,7 @@ export function pickDead(input: PickerInput): CompactionPick | undefined {
   let best: CompactionPick | undefined;
   let bestShare = DEAD_SHARE[space];
   levels.forEach((tables, level) => {
-    for (const table of tables) {
+    for (const table of input.candidates?.withDead(tables, DEAD_SHARE[space]) ?? tables) {
       const dead = input.deadBytes(table);
       if (dead > 0 && dead >= bestShare * table.bytes) {
         const newer = tablesAbove(levels, level, table);

@@ -46,6 +46,8 @@ export interface FarPartsOptions {
 }
 
 export class FarParts {
+  /** Number of owners that have been found dead since the start. */
+  deadCount = 0;
   readonly #options: FarPartsOptions;
   readonly #view = new RecordView();
   /** By name, as of `#version`. */
@@ -107,6 +109,7 @@ export class FarParts {
     if (root === FindStatus.FOUND && namedVersion(view) === owner.version) return;
     const isHidden = root === FindStatus.FOUND && owner.version < hiddenVersionsBelow(view);
     owner.isDead = isHidden || marker === FindStatus.ABSENT;
+    if (owner.isDead) this.deadCount++;
   }
 
   #listOf(table: TableMeta): FarPartList {

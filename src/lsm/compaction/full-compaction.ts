@@ -2,6 +2,7 @@
  * The tables that COMPACT still has to bring into the last level, or to rewrite there. Any merge advances it. Later writes do not
  * count, so it ends under any load.
  */
+import { levelSelection, levelSum } from "../manifest/level-pieces.ts";
 import { LEVEL_COUNT, type TableMeta, totalBytes } from "../manifest/version-edit.ts";
 import { type CompactionPick, inputsOf, type PickerInput } from "./compaction-pick.ts";
 import { pickDown } from "./compaction-picker.ts";
@@ -17,6 +18,8 @@ export class FullCompaction {
   readonly #awaited: WeakSet<TableMeta>;
   readonly #totalBytes: number;
   readonly #endSequence: number;
+  readonly #left = levelSelection((table: TableMeta) => this.#awaited.has(table));
+  readonly #leftBytes = levelSum((table: TableMeta) => (this.#awaited.has(table) ? table.bytes : 0));
   #share = 0;
 
   /** `endSequence`: the first one that `tables` do not hold. */
@@ -26,13 +29,13 @@ export class FullCompaction {
     this.#endSequence = endSequence;
   }
 
-  leftOf(levels: PickerInput["levels"]): TableMeta[] {
-    return levels.flatMap((tables) => tables.filter((table) => this.#awaited.has(table)));
+  leftBytes(levels: PickerInput["levels"]): number {
+    return levels.reduce((sum, tables) => sum + this.#leftBytes.of(tables), 0);
   }
 
   /** Returns the share that is done. It never falls. */
   progress(levels: PickerInput["levels"]): number {
-    const left = totalBytes(this.leftOf(levels)) / Math.max(1, this.#totalBytes);
+    const left = this.leftBytes(levels) / Math.max(1, this.#totalBytes);
     this.#share = Math.max(this.#share, 1 - left);
     return this.#share;
   }
@@ -51,13 +54,13 @@ export class FullCompaction {
   *jobs(input: PickerInput, isAlone: boolean): Generator<CompactionPick> {
     const isAwaited = (table: TableMeta) => this.#awaited.has(table);
     for (let level = 0; level < LAST_LEVEL; level++) {
-      if (!input.levels[level]!.some(isAwaited)) continue;
+      if (this.#leftBytes.of(input.levels[level]!) === 0) continue;
       const job = pickDown(input, level, isAwaited);
       if (job !== undefined) yield job;
       if (!isAlone) return;
     }
-    const table = input.levels[LAST_LEVEL]!.find(
-      (each) => isAwaited(each) && !input.isBlocked(each),
+    const table = this.#left.of(input.levels[LAST_LEVEL]!).find(
+      (each) => !input.isBlocked(each),
     );
     if (table !== undefined) yield rewrite(LAST_LEVEL, table, "whole");
   }

@@ -1,17 +1,51 @@
 /** Measures of the levels: their aims, the depth of level 0, and the work that merges have before them. Pure functions. */
-import { firstTableFrom, LEVEL_COUNT, spanOf, type TableMeta } from "../manifest/version-edit.ts";
-import { totalPlainBytes } from "../versions/plain-bytes.ts";
+import { joined, levelSum, piecesOf } from "../manifest/level-pieces.ts";
+import { firstPieceFrom, firstTableFrom, LEVEL_COUNT, spanOf, type TableMeta } from "../manifest/version-edit.ts";
+import { plainBytes, totalPlainBytes } from "../versions/plain-bytes.ts";
 import type { PickerTuning } from "./compaction-pick.ts";
 
 type Levels = readonly (readonly TableMeta[])[];
 
-const sums = new WeakMap<readonly TableMeta[], number>();
+const sums = levelSum(plainBytes);
 
-/** The bytes of a level before compression. A level never changes, so its tables are added up once. */
+/** The bytes of a level before compression. */
 export function levelBytes(tables: readonly TableMeta[]): number {
-  const bytes = sums.get(tables) ?? totalPlainBytes(tables);
-  sums.set(tables, bytes);
-  return bytes;
+  return sums.of(tables);
+}
+
+/** Returns the pieces of a run that may have tables within a span. */
+function piecesWithin(run: readonly TableMeta[], minPosition: number, maxPosition: number): Levels {
+  const pieces = piecesOf(run);
+  return pieces.slice(firstPieceFrom(pieces, minPosition), firstPieceFrom(pieces, maxPosition) + 1);
+}
+
+/** For each table of a piece: its bytes, and those of the tables that it spans in the pieces `below`. */
+interface MergeSizes {
+  readonly below: Levels;
+  readonly upperBytes: readonly number[];
+  readonly lowerBytes: readonly number[];
+}
+
+const knownSizes = new WeakMap<readonly TableMeta[], MergeSizes>();
+
+export function mergeSizes(piece: readonly TableMeta[], run: readonly TableMeta[]): MergeSizes {
+  const below = piecesWithin(run, piece[0]!.minPosition, piece.at(-1)!.maxPosition);
+  const known = knownSizes.get(piece);
+  if (known?.below.length === below.length && below.every((each, at) => each === known.below[at]))
+    return known;
+  const lower = joined(below);
+  // Both levels are in order, so one pass finds the tables below each.
+  let first = 0;
+  const lowerBytes = piece.map(({ minPosition, maxPosition }) => {
+    while (first < lower.length && lower[first]!.maxPosition < minPosition) first++;
+    let bytes = 0;
+    for (let at = first; at < lower.length && lower[at]!.minPosition <= maxPosition; at++)
+      bytes += plainBytes(lower[at]!);
+    return bytes;
+  });
+  const sizes = { below, upperBytes: piece.map(plainBytes), lowerBytes };
+  knownSizes.set(piece, sizes);
+  return sizes;
 }
 
 /** The lowest level that holds tables; 0 when none below level 0 does. */

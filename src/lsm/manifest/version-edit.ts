@@ -11,6 +11,7 @@
  * - range deletions are committed ones only, ascending by sequence.
  */
 
+import { cached, joined, levelOfPieces, piecesOf } from "./level-pieces.ts";
 import { z } from "zod";
 import { STORED_SLOT_COUNT } from "../../base/slots/database.ts";
 import { SLOT_COUNT } from "../../base/slots/slot.ts";
@@ -137,19 +138,30 @@ export function snapshotEdit(state: VersionState): VersionEdit {
   };
 }
 
-/** The state after `edit`, or why the edit does not fit the state. A level that the edit leaves alone stays the same array. */
+type Pieces = readonly (readonly TableMeta[])[];
+
+const idsOfPieces = new WeakMap<readonly TableMeta[], Set<number>>();
+const idsOf = (tables: readonly TableMeta[]) => new Set(tables.map(({ id }) => id));
+
+/** The state after `edit`, or why the edit does not fit the state. A list that the edit leaves alone stays the same array. */
 export function applyEdit(state: VersionState, edit: VersionEdit): VersionState | string {
   const removed = new Set(edit.removed);
   const named = new Set([...removed, ...edit.added.map(({ table }) => table.id)]);
   const ids = new Set<number>();
-  const levels = state.levels.map((tables) => {
-    const kept = tables.filter(({ id }) => {
-      if (!named.has(id)) return true;
-      if (!removed.delete(id)) ids.add(id);
-      return ids.has(id);
-    });
-    return kept.length === tables.length ? tables : kept;
-  });
+  const isKept = ({ id }: TableMeta): boolean => {
+    if (!named.has(id)) return true;
+    if (!removed.delete(id)) ids.add(id);
+    return ids.has(id);
+  };
+  /** The pieces of the levels that change. */
+  const changed = new Map<number, Pieces>();
+  for (const [level, tables] of state.levels.entries()) {
+    const sizeBefore = removed.size;
+    const kept = piecesOf(tables).map((piece) =>
+      named.isDisjointFrom(cached(idsOfPieces, piece, idsOf)) ? piece : piece.filter(isKept),
+    );
+    if (removed.size < sizeBefore) changed.set(level, kept.filter(({ length }) => length > 0));
+  }
   if (removed.size !== 0) return `removes table ${[...removed][0]}, which is not there`;
   for (const { table } of edit.added) {
     if (ids.has(table.id)) return `adds table ${table.id} twice`;
@@ -159,10 +171,12 @@ export function applyEdit(state: VersionState, edit: VersionEdit): VersionState 
     const added = entries.map(({ table }) => table);
     const tables =
       added.map(describeProblem).find((problem) => problem !== undefined) ??
-      (level === 0 ? addToLevel0 : addToRun)(levels[level]!, added);
+      (level === 0 ? addToLevel0 : addToRun)(changed.get(level) ?? piecesOf(state.levels[level]!), added);
     if (typeof tables === "string") return `level ${level}: ${tables}`;
-    levels[level] = tables;
+    changed.set(level, tables);
   }
+  const levels = [...state.levels];
+  for (const [level, pieces] of changed) levels[level] = levelOfPieces(pieces);
   const flushedSequence = edit.flushedSequence ?? state.flushedSequence;
   if (flushedSequence < state.flushedSequence) return "moves the flushed sequence back";
   const nextTableId = Math.max(edit.nextTableId ?? 1, state.nextTableId);
@@ -176,7 +190,8 @@ export function applyEdit(state: VersionState, edit: VersionEdit): VersionState 
 function applyRangeDeletions(
   before: readonly RangeDeletion[],
   edit: VersionEdit,
-): RangeDeletion[] | string {
+): readonly RangeDeletion[] | string {
+  if (!edit.rangeDeletions?.length && !edit.retired?.length) return before;
   const bySequence = new Map(before.map((deletion) => [deletion.sequence, deletion]));
   for (const deletion of edit.rangeDeletions ?? []) {
     if (deletion.startSlot >= deletion.endSlot) return "range deletion of no slot";
@@ -189,29 +204,41 @@ function applyRangeDeletions(
   return [...bySequence.values()].sort((a, b) => a.sequence - b.sequence);
 }
 
-function addToLevel0(tables: readonly TableMeta[], added: readonly TableMeta[]): TableMeta[] {
-  return [...tables, ...added].sort((a, b) => b.maxSequence - a.maxSequence || b.id - a.id);
+function addToLevel0(pieces: Pieces, added: readonly TableMeta[]): Pieces {
+  return [joined([...pieces, added]).sort((a, b) => b.maxSequence - a.maxSequence || b.id - a.id)];
 }
 
-/** Returns the new run, or the tables that overlap. Orders and checks only the part that `added` spans. */
-function addToRun(run: readonly TableMeta[], added: readonly TableMeta[]): TableMeta[] | string {
+/** Returns the new run, or the tables that overlap. Orders and checks only the pieces that `added` spans. */
+function addToRun(run: Pieces, added: readonly TableMeta[]): Pieces | string {
   const { minPosition, maxPosition } = spanOf(added);
-  const start = firstTableFrom(run, minPosition);
-  const end = firstTableFrom(run, maxPosition) + 1;
-  const part = [...run.slice(start, end), ...added].sort((a, b) => a.minPosition - b.minPosition);
+  const start = firstPieceFrom(run, minPosition);
+  const end = firstPieceFrom(run, maxPosition) + 1;
+  const part = joined([...run.slice(start, end), added]).sort((a, b) => a.minPosition - b.minPosition);
   const at = part.findIndex((table, index) => index > 0 && overlaps(part[index - 1]!, table));
   if (at > 0) return `tables ${part[at - 1]!.id} and ${part[at]!.id} overlap`;
-  return run.slice(0, start).concat(part, run.slice(end));
+  return run.toSpliced(start, end - start, part);
 }
 
-/** Returns the numbers of tables that two lists share at their start and at their end. An edit changes few tables, which are neighbours. */
-export function sharedEnds(a: readonly TableMeta[], b: readonly TableMeta[]) {
-  if (a === b) return { head: a.length, tail: 0 };
-  const count = Math.min(a.length, b.length);
-  let [head, tail] = [0, 0];
-  while (head < count && a[head] === b[head]) head++;
-  while (head + tail < count && a[a.length - 1 - tail] === b[b.length - 1 - tail]) tail++;
-  return { head, tail };
+/** Index of the first piece of a run that ends at or after `position`. */
+export function firstPieceFrom(run: Pieces, position: number): number {
+  let low = 0;
+  let high = run.length;
+  while (low < high) {
+    const middle = (low + high) >>> 1;
+    if (run[middle]!.at(-1)!.maxPosition < position) low = middle + 1;
+    else high = middle;
+  }
+  return low;
+}
+
+/** Returns the levels and the pieces that may have a table at one of the positions. */
+export function listsAround(levels: VersionState["levels"], positions: readonly number[]): Pieces {
+  if (positions.length === 0) return [];
+  return levels.flatMap((tables, level) => {
+    const pieces = piecesOf(tables);
+    if (level === 0 || positions.length >= pieces.length) return [tables, ...pieces];
+    return [tables, ...positions.map((position) => pieces[firstPieceFrom(pieces, position)] ?? [])];
+  });
 }
 
 function describeProblem(table: TableMeta): string | undefined {

@@ -111,9 +111,7 @@ export class FingerprintColumn {
   bytesOf(query: KeyQuery, isThere: boolean): number {
     const index = this.#index;
     const block = index.locate(query);
-    let end = block + 1;
-    while (end < index.blockCount && index.prefixOfBlock(end) === query.prefix) end++;
-    const chunkBytes = end === block + 1 ? 0 : index.offsetOf(end) - index.offsetOf(block + 1);
+    const chunkBytes = index.partBytesAfter(block, query.prefix);
     if (!isThere) return chunkBytes;
     const keys = this.#first[block + 1]! - this.#first[block]!;
     return chunkBytes + index.storedBytesOf(block) / keys;

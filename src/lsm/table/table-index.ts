@@ -114,6 +114,13 @@ export class TableIndex implements BlockRange {
     return this.#offsets[block + 1]! - this.#offsets[block]!;
   }
 
+  /** Returns the bytes of the blocks after `block` that begin with `prefix`: about those of one key's parts. */
+  partBytesAfter(block: number, prefix: number): number {
+    let end = block + 1;
+    while (end < this.blockCount && this.prefixOfBlock(end) === prefix) end++;
+    return end === block + 1 ? 0 : this.offsetOf(end) - this.offsetOf(block + 1);
+  }
+
   prefixOfBlock(block: number): number {
     return this.#prefixes[block]!;
   }

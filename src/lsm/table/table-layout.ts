@@ -29,6 +29,11 @@ export class TableLayout {
     return this.#format;
   }
 
+  /** Changes whenever isOutdated() may change for a table. */
+  get settings(): string {
+    return `${this.#format} ${this.#setting()}`;
+  }
+
   /** REQUIRES: the directory's identity has `logFormat`. */
   follow(logFormat: number): void {
     if (logFormat >= NAMES_FORMAT) this.#format = NAMES_FORMAT;

@@ -291,6 +291,11 @@ export class TableReader implements BlockSource, HeldTable {
     return new FingerprintColumn(bytes, this.#index ?? this.#loadIndex(), place);
   }
 
+  /** Returns about the bytes of the key's parts; 0 unless the index is in memory, as it is after find(). */
+  partBytesOf(query: KeyQuery): number {
+    return this.#index?.partBytesAfter(this.#index.locate(query), query.prefix) ?? 0;
+  }
+
   /** Reads the filter again if it has been dropped. */
   needFilter(): void {
     if (this.#filter === NO_FILTER && this.#footer.filter.bytes > 0) this.#loadFilter();

@@ -1,92 +1,84 @@
 /**
- * The open tables of one level or flush, with their sums. Immutable: the next one is made from it, and reads only the tables that differ.
+ * The open tables of one level or flush, with their sums. Immutable. Versions share its pieces (manifest/level-pieces.ts).
  *
  * Hot: tableAt.
  */
-import { sharedEnds, type TableMeta } from "../manifest/version-edit.ts";
+import { cached, joined, piecesOf } from "../manifest/level-pieces.ts";
+import { type TableMeta, totalBytes } from "../manifest/version-edit.ts";
 import type { TableProperties } from "../table/table-format.ts";
 import type { TableReader } from "../table/table-reader.ts";
-import { plainBytes } from "./plain-bytes.ts";
+import { totalPlainBytes } from "./plain-bytes.ts";
+
+type ReaderOf = (table: TableMeta) => TableReader;
+
+const openPiece = (tables: readonly TableMeta[], readerOf: ReaderOf) => {
+  const readers = tables.map(readerOf);
+  const chosen = (isChosen: (properties: TableProperties) => boolean) =>
+    tables.filter((_, at) => isChosen(readers[at]!.properties));
+  return {
+    readers,
+    minPositions: new Float64Array(tables.map((table) => table.minPosition)),
+    maxPositions: new Float64Array(tables.map((table) => table.maxPosition)),
+    maxPosition: tables.at(-1)!.maxPosition,
+    bytes: totalBytes(tables),
+    plainBytes: totalPlainBytes(tables),
+    recordCount: tables.reduce((sum, table) => sum + table.recordCount, 0),
+    withKeys: chosen(({ keyCount }) => keyCount > 0),
+    withFarParts: chosen(({ farParts = [] }) => farParts.length > 0),
+  };
+};
+
+type OpenPiece = ReturnType<typeof openPiece>;
+
+const opened = new WeakMap<readonly TableMeta[], OpenPiece>();
 
 export class OpenLevel {
   readonly tables: readonly TableMeta[];
-  readonly bytes: number;
+  readonly bytes: number = 0;
   /** The same before compression. */
-  readonly plainBytes: number;
-  readonly recordCount: number;
-  /** The tables that list far parts, and those in which something expires, in no order. */
-  readonly withFarParts: readonly TableMeta[];
-  readonly expiring: readonly TableMeta[];
-  readonly #readers: readonly TableReader[];
-  readonly #minPositions: Float64Array;
+  readonly plainBytes: number = 0;
+  readonly recordCount: number = 0;
+  readonly #pieces: readonly OpenPiece[];
   readonly #maxPositions: Float64Array;
 
-  constructor(
-    tables: readonly TableMeta[],
-    readerOf: (table: TableMeta) => TableReader,
-    before?: OpenLevel,
-  ) {
-    const old = before?.tables ?? [];
-    const { head, tail } = sharedEnds(tables, old);
-    const oldEnd = old.length - tail;
-    const removed = new Set(old.slice(head, oldEnd));
-    const added = tables.slice(head, tables.length - tail);
-    const changeOf = (sizeOf: (table: TableMeta) => number) =>
-      sumOf(added, sizeOf) - sumOf(removed, sizeOf);
-    const positions = (
-      name: "minPosition" | "maxPosition",
-      known: Float64Array = new Float64Array(),
-    ) => {
-      const all = new Float64Array(tables.length);
-      all.set(known.subarray(0, head));
-      all.set(
-        added.map((table) => table[name]),
-        head,
-      );
-      all.set(known.subarray(oldEnd), head + added.length);
-      return all;
-    };
+  constructor(tables: readonly TableMeta[], readerOf: ReaderOf) {
+    const open = (piece: readonly TableMeta[]) => openPiece(piece, readerOf);
     this.tables = tables;
-    this.bytes = (before?.bytes ?? 0) + changeOf((table) => table.bytes);
-    this.plainBytes = (before?.plainBytes ?? 0) + changeOf(plainBytes);
-    this.recordCount = (before?.recordCount ?? 0) + changeOf((table) => table.recordCount);
-    const chosen = (
-      isChosen: (properties: TableProperties) => boolean,
-      known: readonly TableMeta[] = [],
-    ) => [
-      ...known.filter((table) => !removed.has(table)),
-      ...added.filter((table) => isChosen(readerOf(table).properties)),
-    ];
-    this.withFarParts = chosen(({ farParts = [] }) => farParts.length > 0, before?.withFarParts);
-    this.expiring = chosen(
-      ({ expiringCount, minExpiryMs = 0 }) => expiringCount + minExpiryMs > 0,
-      before?.expiring,
-    );
-    const [readers, min, max] = before
-      ? [before.#readers, before.#minPositions, before.#maxPositions]
-      : [[]];
-    this.#readers = readers.slice(0, head).concat(added.map(readerOf), readers.slice(oldEnd));
-    this.#minPositions = positions("minPosition", min);
-    this.#maxPositions = positions("maxPosition", max);
+    this.#pieces = piecesOf(tables).map((piece) => cached(opened, piece, open));
+    this.#maxPositions = new Float64Array(this.#pieces.map((piece) => piece.maxPosition));
+    for (const piece of this.#pieces) {
+      this.bytes += piece.bytes;
+      this.plainBytes += piece.plainBytes;
+      this.recordCount += piece.recordCount;
+    }
+  }
+
+  /** The tables that hold more than parts. */
+  get withKeys(): TableMeta[] {
+    return joined(this.#pieces.map((piece) => piece.withKeys));
+  }
+
+  get withFarParts(): TableMeta[] {
+    return joined(this.#pieces.map((piece) => piece.withFarParts));
   }
 
   /** Returns the table that spans a position. REQUIRES: the tables are in position order, and do not overlap. */
   tableAt(position: number): TableReader | undefined {
-    const max = this.#maxPositions;
-    let low = 0;
-    let high = max.length;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      if (max[middle]! < position) low = middle + 1;
-      else high = middle;
-    }
-    if (low === max.length || this.#minPositions[low]! > position) return undefined;
-    return this.#readers[low];
+    const pieceAt = firstFrom(this.#maxPositions, position);
+    if (pieceAt === this.#pieces.length) return undefined;
+    const piece = this.#pieces[pieceAt]!;
+    const at = firstFrom(piece.maxPositions, position);
+    return piece.minPositions[at]! > position ? undefined : piece.readers[at];
   }
 }
 
-const sumOf = (tables: Iterable<TableMeta>, sizeOf: (table: TableMeta) => number): number => {
-  let sum = 0;
-  for (const table of tables) sum += sizeOf(table);
-  return sum;
+const firstFrom = (positions: Float64Array, position: number): number => {
+  let low = 0;
+  let high = positions.length;
+  while (low < high) {
+    const middle = (low + high) >>> 1;
+    if (positions[middle]! < position) low = middle + 1;
+    else high = middle;
+  }
+  return low;
 };

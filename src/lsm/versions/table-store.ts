@@ -65,6 +65,8 @@ export class TableStore {
   readonly #files: OpenFiles;
   /** The tables of the current version, by id. */
   readonly #handles = new Map<number, TableHandle>();
+  /** For each retainAll(): the ids of the tables that have come since, and its own tables that have left the version. */
+  readonly #holds = new Set<{ readonly later: Set<number>; readonly left: TableHandle[] }>();
   /** See ManifestContent. */
   readonly lostEdit: CorruptionError | undefined;
   readonly hasGuessedCounts: boolean;
@@ -168,6 +170,16 @@ export class TableStore {
     };
   }
 
+  /** As retain() of all current tables, at the cost of those that change meanwhile. */
+  retainAll(): () => void {
+    const hold = { later: new Set<number>(), left: [] as TableHandle[] };
+    this.#holds.add(hold);
+    return () => {
+      this.#holds.delete(hold);
+      for (const handle of hold.left) handle.release();
+    };
+  }
+
   /**
    * Makes an edit durable and installs it. `build` sees the state that the edit applies to and may answer
    * undefined to change nothing. Resolves to whether an edit was made; rejects after a failure.
@@ -237,6 +249,7 @@ export class TableStore {
     await this.diskCalls.background.watch(this.#manifest.append(edit, state));
     const handles = this.#handles;
     const unused = edit.removed.filter((id) => !added.has(id)).map((id) => handles.get(id)!);
+    this.#updateHolds([...added.keys()].filter((id) => !handles.has(id)), unused);
     for (const id of edit.removed) handles.delete(id);
     for (const [id, handle] of added) handles.set(id, handle);
     this.#version = new Version(state, handles, before);
@@ -244,6 +257,17 @@ export class TableStore {
     for (const handle of unused) handle.release();
     this.#options.onInstalled();
     return true;
+  }
+
+  #updateHolds(newIds: readonly number[], unused: readonly TableHandle[]): void {
+    for (const { later, left } of this.#holds) {
+      for (const id of newIds) later.add(id);
+      for (const handle of unused) {
+        if (later.delete(handle.reader.id)) continue;
+        handle.retain();
+        left.push(handle);
+      }
+    }
   }
 
   #fail(error: Error): void {

@@ -62,7 +62,7 @@ export class Version {
     const readerOf = (table: TableMeta) => this.reader(table);
     this.levels = state.levels.map((tables, level) => {
       const old = before?.levels[level];
-      return old?.tables === tables ? old : new OpenLevel(tables, readerOf, old);
+      return old?.tables === tables ? old : new OpenLevel(tables, readerOf);
     });
     this.bytes = this.levels.reduce((sum, level) => sum + level.bytes, 0);
     this.plainBytes = this.levels.reduce((sum, level) => sum + level.plainBytes, 0);
@@ -110,9 +110,7 @@ export class Version {
    * is the current one.
    */
   iterator(isLeftOut?: (table: TableMeta) => boolean, names?: NameSearch): MergingIterator {
-    this.#runsWithKeys ??= this.#runs.map((run) =>
-      run.tables.filter((table) => this.reader(table).properties.keyCount > 0),
-    );
+    this.#runsWithKeys ??= this.#runs.map((run) => run.withKeys);
     const all = names === undefined ? this.#runs.map(({ tables }) => tables) : this.#runsWithKeys;
     const runs =
       isLeftOut === undefined ? all : all.map((run) => run.filter((table) => !isLeftOut(table)));

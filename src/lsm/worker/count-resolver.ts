@@ -3,7 +3,8 @@
  * fingerprint column, newest table first; a data block is read only where a range deletion hides some of a
  * table's records and not others.
  *
- * Columns are read when first needed and dropped when the keys have passed their table.
+ * If few keys pass the filter of a table, their blocks are read in place of its column. So the bytes that are read are bounded by the
+ * number of keys, whatever the tables hold. A column is dropped when the keys have passed its table.
  *
  * Damage stops no count: blocks stand in for a column, and a column for a block. If neither can be read, older tables decide.
  * Such a guess is corrected later (../recount.ts).
@@ -29,8 +30,18 @@ const SMALL_TABLE_RECORDS = 256;
 /** The read of a block costs about as much as these bytes of a column, which has so many records in them. */
 const BLOCK_COST_BYTES = 5120;
 const BLOCK_COST_RECORDS = 1024;
+/** Writers wait for a flush, so it reckons with blocks that are not in the page cache. */
+const COLD_BLOCK_COST_RECORDS = 8192;
 /** Share of a column's cost that may go into blocks before the keys have advanced in the table. */
 const BLOCKS_LEAD = 1 / 16;
+
+interface HeldKey {
+  readonly state: KeyState;
+  /** Bytes of the file, with the key's parts. */
+  readonly bytes: number;
+}
+
+const NOT_HELD: HeldKey = { state: KeyState.UNKNOWN, bytes: 0 };
 
 export interface CountTables {
   readonly pool: TablePool;
@@ -38,8 +49,8 @@ export interface CountTables {
   readonly levels: readonly (readonly TableMeta[])[];
   /** Per slot: records of lower sequences are hidden (range-deletions.ts). */
   readonly hidden: Float64Array;
-  /** If few keys pass the filter of a table, their blocks are read in place of its column. */
-  readonly mayReadBlocks?: boolean;
+  /** Whether a block counts as cheap as it is in the page cache. */
+  readonly areBlocksCheap?: boolean;
 }
 
 export class CountResolver {
@@ -57,7 +68,7 @@ export class CountResolver {
   readonly damagedIds = new Set<number>();
   /** True if holdsLive() has lacked a block that it needed. */
   hasGuessed = false;
-  readonly #mayReadBlocks: boolean;
+  readonly #blockCostRecords: number;
   readonly #query = emptyQuery();
   readonly #found = new RecordView();
 
@@ -65,7 +76,7 @@ export class CountResolver {
     this.#pool = tables.pool;
     this.#directory = tables.directory;
     this.#hidden = tables.hidden;
-    this.#mayReadBlocks = tables.mayReadBlocks ?? false;
+    this.#blockCostRecords = tables.areBlocksCheap ? BLOCK_COST_RECORDS : COLD_BLOCK_COST_RECORDS;
     for (const run of [...level0Runs(tables.levels[0]!), ...tables.levels.slice(1)]) {
       if (run.length > 0) this.#runs.push(new RunCursor(run));
     }
@@ -135,10 +146,10 @@ export class CountResolver {
 
   /** Whether blocks cost less than the table's column, at the rate at which keys have needed them so far. */
   #prefersBlock(run: RunCursor, { slot, hash }: RecordView): boolean {
-    if (!this.#mayReadBlocks || run.column !== undefined) return false;
+    if (run.column !== undefined) return false;
     const { minPosition, maxPosition, recordCount } = run.table;
     const passed = (positionOf(slot, hash) - minPosition) / (maxPosition - minPosition + 1);
-    return (run.blocksRead + 1) * BLOCK_COST_RECORDS < recordCount * (passed + BLOCKS_LEAD);
+    return (run.blocksRead + 1) * this.#blockCostRecords < recordCount * (passed + BLOCKS_LEAD);
   }
 
   /** What the table's record of the key says; undefined: there is none. */
@@ -176,18 +187,14 @@ export class CountResolver {
     for (let at = this.#nextRun(record, 0); at >= 0; at = this.#nextRun(record, at + 1)) {
       const run = this.#spanning[at]!;
       const { table } = run;
-      const column = this.#columnFor(run, table, record);
-      if (column === undefined) continue;
-      const state = column.find(this.#query, fingerprint);
+      const { state, bytes } = this.#weigh(run, record, fingerprint);
       if (state !== KeyState.UNKNOWN) {
         if (isFound || state === KeyState.DEAD) return;
         if (isOther !== undefined && !this.#holds(run, table, isOther)) return;
         isFound = true;
       }
       // Chunks never lie in newer tables than the record that names them, but maybe in older ones.
-      if (!isFound) continue;
-      const bytes = column.bytesOf(this.#query, state === KeyState.LIVE);
-      if (bytes > 0) replaced.add(table.id, bytes * weight);
+      if (isFound && bytes > 0) replaced.add(table.id, bytes * weight);
     }
   }
 
@@ -208,11 +215,29 @@ export class CountResolver {
     return false;
   }
 
-  /** Fingerprints of a table that may hold the record's key, and not as a range deletion hides it: that frees it anyway. */
-  #columnFor(run: RunCursor, table: TableMeta, record: RecordView): FingerprintColumn | undefined {
+  /** Returns what a table holds of the record's key. Records that a range deletion hides do not count: that frees them anyway. */
+  #weigh(run: RunCursor, record: RecordView, fingerprint: number): HeldKey {
+    const { table } = run;
     const hidden = this.#hidden[record.slot]!;
-    if (hidden > table.cleanSequence && hidden >= table.minSequence) return undefined;
-    return this.#column(run, table);
+    if (hidden > table.cleanSequence && hidden >= table.minSequence) return NOT_HELD;
+    if (this.#prefersBlock(run, record)) return this.#weighByBlock(run);
+    const column = this.#column(run, table);
+    if (column === undefined) return NOT_HELD;
+    const state = column.find(this.#query, fingerprint);
+    return { state, bytes: column.bytesOf(this.#query, state === KeyState.LIVE) };
+  }
+
+  #weighByBlock(run: RunCursor): HeldKey {
+    run.blocksRead++;
+    this.bytesRead += BLOCK_COST_BYTES;
+    const isThere = this.#holds(run, run.table, () => true);
+    if (run.reader === undefined) return NOT_HELD;
+    const partBytes = run.reader.partBytesOf(this.#query);
+    if (!isThere) return { state: KeyState.UNKNOWN, bytes: partBytes };
+    const { type, keyStart, keyEnd, valueStart, valueEnd } = this.#found;
+    const { dataBytes, keyBytes, valueBytes } = run.reader.properties;
+    const share = (keyEnd - keyStart + valueEnd - valueStart) / (keyBytes + valueBytes);
+    return { state: isLiveType(type) ? KeyState.LIVE : KeyState.DEAD, bytes: partBytes + share * dataBytes };
   }
 
   /** Whether the table's record of the key that was asked for is such a one. */

@@ -60,6 +60,7 @@ export function* runFlush(job: FlushJob, pool: TablePool): JobSteps {
       ...EMPTY_RESULT,
       tables,
       damagedIds: [...resolver.damagedIds],
+      bytesRead: resolver.bytesRead,
       hasGuessed: resolver.hasGuessed,
       deltas,
       rangeDeletions: sorted.rangeDeletions,
@@ -214,7 +215,7 @@ export function* runResolve(job: ResolveJob, pool: TablePool): JobSteps {
     directory: job.directory,
     levels: job.levels,
     hidden,
-    mayReadBlocks: !job.withReplaced,
+    areBlocksCheap: !job.withReplaced,
   });
   const record = new RecordView();
   const replaced = new ReplacedBytes();

@@ -11,7 +11,7 @@ import { pagesOf } from "../../base/memory/memory-pages.ts";
 import { workerAddress } from "../../base/process/own-program.ts";
 import { JobRunner } from "./job-runner.ts";
 import type { StorageJob, StorageResult } from "./storage-job.ts";
-import { reviveError, type WorkerRequest, type WorkerResponse } from "./storage-message.ts";
+import { reviveError, SentLevels, type WorkerRequest, type WorkerResponse } from "./storage-message.ts";
 
 export interface StorageExecutor {
   /** Merges that can advance at the same time; one if absent. */
@@ -71,6 +71,7 @@ export class WorkerExecutor implements StorageExecutor {
   readonly #waiters = new Map<number, Waiter>();
   readonly #ready = Promise.withResolvers<void>();
   readonly #closed = Promise.withResolvers<void>();
+  readonly #sent = new SentLevels();
   #nextId = 1;
   #calls: BlockingCalls | undefined = undefined;
   readonly #openTablesMax: number;
@@ -105,7 +106,9 @@ export class WorkerExecutor implements StorageExecutor {
     const id = this.#nextId++;
     const { promise, resolve, reject } = Promise.withResolvers<StorageResult>();
     this.#waiters.set(id, { resolve, reject });
-    this.#send({ kind: "job", id, job });
+    if ("levels" in job)
+      this.#send({ kind: "job", id, job: { ...job, levels: [] }, levels: this.#sent.pack(job.levels) });
+    else this.#send({ kind: "job", id, job });
     return promise;
   }
 

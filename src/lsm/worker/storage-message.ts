@@ -2,6 +2,8 @@
  * What the event loop and the storage Worker say to each other, and errors in a form that postMessage keeps.
  */
 
+import type { TableMeta, VersionState } from "../manifest/version-edit.ts";
+import { joined, piecesOf } from "../manifest/level-pieces.ts";
 import { AssertionError } from "../../base/assert.ts";
 import { CorruptionError, DiskError, DiskFullError } from "../../base/errors.ts";
 import type { PageRange } from "../../base/memory/memory-pages.ts";
@@ -10,7 +12,7 @@ import type { PlainError, StorageJob, StorageResult } from "./storage-job.ts";
 export type WorkerRequest =
   /** Memory for the whole process, and files of tables for this thread. */
   | { readonly kind: "budget"; readonly memoryBytes: number; readonly openTablesMax: number }
-  | { readonly kind: "job"; readonly id: number; readonly job: StorageJob }
+  | { readonly kind: "job"; readonly id: number; readonly job: StorageJob; readonly levels?: PackedLevels }
   | { readonly kind: "touch"; readonly pages: PageRange }
   | { readonly kind: "close" };
 
@@ -19,6 +21,28 @@ export type WorkerResponse =
   | { readonly kind: "done"; readonly id: number; readonly result: StorageResult }
   | { readonly kind: "failed"; readonly id: number; readonly error: PlainError }
   | { readonly kind: "closed" };
+
+/** The pieces of each level. A number stands for a piece of the levels that were sent before. */
+type PackedLevels = readonly (readonly (number | readonly TableMeta[])[])[];
+
+/** One end of the way to a Worker. A job that names all tables is sent with only the pieces that have changed. */
+export class SentLevels {
+  #pieces: readonly (readonly TableMeta[])[] = [];
+
+  pack(levels: VersionState["levels"]): PackedLevels {
+    const numbers = new Map(this.#pieces.map((piece, at) => [piece, at]));
+    this.#pieces = levels.flatMap(piecesOf);
+    return levels.map((level) => piecesOf(level).map((piece) => numbers.get(piece) ?? piece));
+  }
+
+  unpack(packed: PackedLevels): VersionState["levels"] {
+    const levels = packed.map((level) =>
+      level.map((piece) => (typeof piece === "number" ? this.#pieces[piece]! : piece)),
+    );
+    this.#pieces = joined(levels);
+    return levels.map(joined);
+  }
+}
 
 export function plainError(error: Error): PlainError {
   return {

@@ -12,7 +12,7 @@ import { touchPages } from "../../base/memory/memory-pages.ts";
 import { SystemProcessMemory } from "../../base/memory/process-memory.ts";
 import { CoreYield } from "../../base/process/core-yield.ts";
 import { JobRunner } from "./job-runner.ts";
-import { plainError, type WorkerRequest, type WorkerResponse } from "./storage-message.ts";
+import { plainError, SentLevels, type WorkerRequest, type WorkerResponse } from "./storage-message.ts";
 
 declare const self: Worker;
 
@@ -27,6 +27,7 @@ const clock = new SystemClock();
 const core = new CoreYield(clock);
 const memory = new SystemProcessMemory();
 const runner = new JobRunner(new DiskFileSystem());
+const sent = new SentLevels();
 let guard: MemoryGuard | undefined;
 let pumping = false;
 let resting: Timer | undefined;
@@ -97,8 +98,8 @@ self.onmessage = (event: MessageEvent<WorkerRequest>) => {
   if (request.kind === "close") {
     closing = true;
   } else {
-    const { id } = request;
-    runner.add(request.job, {
+    const { id, job, levels } = request;
+    runner.add({ ...job, ...(levels && { levels: sent.unpack(levels) }) }, {
       resolve: (result) => send({ kind: "done", id, result }),
       reject: (error) => send({ kind: "failed", id, error: plainError(error) }),
     });

@@ -15,22 +15,15 @@ import {
   subKeyBytesAt,
   typeAt,
 } from "../../base/record/record.ts";
-import { SPACE_COUNT, spaceOfSlot } from "../../base/slots/database.ts";
-import { emptyQuery, isLiveType, slotOfPosition } from "../../lsm/keys/order-key.ts";
+import { spaceOfSlot } from "../../base/slots/database.ts";
+import { emptyQuery, isLiveType } from "../../lsm/keys/order-key.ts";
 import type { Lsm } from "../../lsm/lsm.ts";
-import { summarizeExpiry } from "../../lsm/manifest/expiry-summary.ts";
+import type { ExpirySummary } from "../../lsm/manifest/expiry-summary.ts";
 import { OFFSET_COUNT_UNKNOWN } from "../../lsm/memtable/flush-source.ts";
 import { eachSample } from "../../lsm/memtable/memory-segment.ts";
 import type { Memtable } from "../../lsm/memtable/memtable.ts";
 import type { Resident } from "../log/resident.ts";
 import type { Segments } from "../log/segments.ts";
-
-/** By key space. */
-export interface ExpiryEstimate {
-  readonly keys: Float64Array;
-  /** Sum of the milliseconds that the keys have left. */
-  readonly leftMs: Float64Array;
-}
 
 interface Parts {
   readonly lsm: Lsm;
@@ -43,7 +36,7 @@ function sampleSegment(
   memtable: Memtable,
   { segment, memory }: Resident,
   nowMs: number,
-  into: ExpiryEstimate,
+  into: ExpirySummary,
 ): void {
   const { words, bytes } = segment;
   const query = emptyQuery();
@@ -66,16 +59,8 @@ function sampleSegment(
   });
 }
 
-export function estimateExpiring(parts: Parts, nowMs: number): ExpiryEstimate {
-  const estimate = { keys: new Float64Array(SPACE_COUNT), leftMs: new Float64Array(SPACE_COUNT) };
-  const bySpace = Map.groupBy(parts.lsm.expiringTables, (table) =>
-    spaceOfSlot(slotOfPosition(table.minPosition)),
-  );
-  for (const [space, tables] of bySpace) {
-    const { records, leftMs } = summarizeExpiry(tables, nowMs);
-    estimate.keys[space] = records;
-    estimate.leftMs[space] = leftMs;
-  }
+export function estimateExpiring(parts: Parts, nowMs: number): ExpirySummary {
+  const estimate = parts.lsm.expiring(nowMs);
   for (const resident of parts.segments.unflushed)
     if (resident.memory.expiringCount > 0) sampleSegment(parts.memtable, resident, nowMs, estimate);
   return estimate;

@@ -162,7 +162,7 @@ export class Housekeeping {
   #haveSomeTime(clockMs: number): boolean {
     const { lsm, segments } = this.#parts;
     const isInMemory = segments.unflushed.some(({ memory }) => memory.latestExpiry > clockMs);
-    return isInMemory || lsm.expiring(clockMs).leftMs > 0;
+    return isInMemory || lsm.expiring(clockMs).leftMs.some((ms) => ms > 0);
   }
 
   /** Writers wait for this while they are slowed; undefined if they need not wait. */
