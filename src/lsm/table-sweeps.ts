@@ -31,6 +31,10 @@ export class TableSweeps {
   readonly #expiringBytes = levelSum((table: TableMeta) =>
     this.#firstDueOf(table) === NEVER ? 0 : plainBytes(table),
   );
+  /** True once all tables have reported their unswept roots. A merge brings no new ones, so only flushes count then. */
+  #isCaughtUp = false;
+  /** Grows whenever any table may have become due. */
+  #restartCount = 0;
   #sweeping: Promise<unknown> | undefined = undefined;
   #searching: Promise<unknown> | undefined = undefined;
   /** Ids of tables that searches for victims leave out. */
@@ -72,19 +76,22 @@ export class TableSweeps {
     }
   }
 
-  /** Has all expired keys reported again. */
+  /** Has all expired and unswept keys reported again. */
   restart(): void {
     this.#dueMs = new WeakMap();
+    this.#isCaughtUp = false;
+    this.#restartCount++;
   }
 
   /** Returns more keys that have expired by `clockMs`; undefined if all have been reported. One call at a time. */
   next(clockMs: number): Promise<FoundKeys> | undefined {
-    const hasDue = (tables: readonly TableMeta[]) => this.#earliestMs.of(tables, this.#dueMs) <= clockMs;
+    const hasDue = (tables: readonly TableMeta[]) => this.#earliestMs.of(tables, this.#restartCount) <= clockMs;
     const due = this.#tables.state.levels
       .filter(hasDue)
       .flatMap(piecesOf)
       .filter(hasDue)
       .flatMap((piece) => piece.filter((table) => this.#dueOf(table) <= clockMs));
+    this.#isCaughtUp ||= due.length === 0;
     if (due.length === 0) return undefined;
     // A first sweep takes long, so the others come before it.
     due.sort((a, b) => Number(this.#dueMs.has(b)) - Number(this.#dueMs.has(a)));
@@ -98,7 +105,8 @@ export class TableSweeps {
   }
 
   #firstDueOf(table: TableMeta): number {
-    const { minExpiryMs } = this.#tables.version.reader(table).properties;
+    const { minExpiryMs, unsweptBlocks, level } = this.#tables.version.reader(table).properties;
+    if (unsweptBlocks !== undefined && (level === 0 || !this.#isCaughtUp)) return 0;
     return minExpiryMs ?? (table.expiringCount > 0 ? 0 : NEVER);
   }
 

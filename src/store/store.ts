@@ -154,7 +154,7 @@ export class Store {
     this.#records.salt = () => this.work.overflowSequence || this.#records.nextSequence;
     this.#values = new Values(this.#records, {
       hookWrites: () => this.hooks.install(),
-      runAside: (space, key, action) => this.housekeeping.runAside(space, key, action),
+      runAside: (...work) => this.housekeeping.runAside(...work),
     });
     this.#cold = new ColdReads(parts.lsm, this.#records, this.#rest);
     const { guards } = this.#values;
@@ -175,14 +175,14 @@ export class Store {
       expiryMs: () => this.expiryMs,
       noteExpired: (expiry) => this.keyspace.noteExpired(expiry),
       announce: (event) => this.announce(event),
-      runAside: (space, key, action) => this.housekeeping.runAside(space, key, action),
+      runAside: (...work) => this.housekeeping.runAside(...work),
     });
     this.filter = new BloomFilter(this.#records, this);
     this.pagesAhead = new PagesAhead(parts.memtable);
     const host: TreeHost = {
       found: this.found,
       findAny: () => this.findAny(),
-      runAside: (space, key, action) => this.housekeeping.runAside(space, key, action),
+      runAside: (...work) => this.housekeeping.runAside(...work),
     };
     this.stream = new Stream(this.#records, host);
     this.json = new JsonDocument(this.#records, host);

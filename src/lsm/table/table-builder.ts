@@ -5,6 +5,7 @@
  * to the file as the write buffer fills; nothing of the table is valid before finish() has returned.
  */
 
+import { mayBeUnswept } from "../../base/record/unswept-roots.ts";
 import { assert } from "../../base/assert.ts";
 import { copyBytes, copyFewBytes, copyOf, equalBytes } from "../../base/bytes/bytes.ts";
 import type { File } from "../../base/disk/file-system.ts";
@@ -78,6 +79,7 @@ export class TableBuilder {
   #syncedEnd = 0;
   readonly #firstPrefixes = new Uint32List();
   readonly #blockOffsets = new Uint32List();
+  readonly #unsweptBlocks = new Set<number>();
   readonly #firstFingerprints = new Uint32List();
   readonly #fingerprints = new Uint32List(4096);
   /** The order hashes that go with the fingerprints; the file keeps their low bytes. */
@@ -148,6 +150,7 @@ export class TableBuilder {
       this.#fingerprintHashes.push(record.hash);
       this.#names?.add(record, position, this.#bodyBytes);
       if (record.type === RecordType.PAGED) this.#hasPages = true;
+      if (mayBeUnswept(record.type, record.bytes, record.valueStart)) this.#unsweptBlocks.add(this.#firstFingerprints.length - 1);
     } else this.#notePart(record, bytes);
     this.#bodyBytes += bytes;
     this.#statistics.add(record, position);
@@ -189,6 +192,7 @@ export class TableBuilder {
       createdMs: this.#options.createdMs,
       ...(replaced !== undefined && { replaced }),
       ...(this.#hasPages && { farParts, filtersParts: true }),
+      ...(this.#unsweptBlocks.size > 0 && { unsweptBlocks: [...this.#unsweptBlocks] }),
     };
     const sections = [
       this.#fingerprintSection(),

@@ -115,6 +115,8 @@ export interface TableProperties {
   readonly farParts?: FarPartList;
   /** Whether the filter has an entry for each part, too: partFilterHash(). Absent as farParts is. */
   readonly filtersParts?: boolean;
+  /** The blocks with a root that may be unswept (base/record/unswept-roots.ts). Absent if there is none. */
+  readonly unsweptBlocks?: readonly number[];
   /** The options that the table was written with. Absent in tables of earlier versions, as are the fields below. */
   readonly format?: number;
   readonly compression?: Compression;

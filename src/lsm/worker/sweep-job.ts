@@ -4,8 +4,11 @@
  * The Worker keeps a timetable for each table: per group of blocks, the earliest expiry that it has not reported yet. The first
  * sweep reads the whole table; later ones read only the groups that are due. So a sweep costs a block per expired key, however
  * many keys expire later.
+ *
+ * A new timetable also reports the roots that may be unswept. Only their blocks are read for that.
  */
 
+import { mayBeUnswept } from "../../base/record/unswept-roots.ts";
 import { CorruptionError } from "../../base/errors.ts";
 import { dueMsOf } from "../../base/record/record.ts";
 import { KeyCollector } from "../keys/found-keys.ts";
@@ -26,7 +29,7 @@ const SLICE_BLOCKS = 256;
 const JOB_BLOCKS = 32_768;
 const READ_AHEAD_BYTES = 64 * 1024;
 const NEVER = Number.POSITIVE_INFINITY;
-/** The entry of a group that has not been read: the earliest expiry that a record can have. */
+/** The entry of a group that has to be read at once: the earliest expiry that a record can have. */
 const UNREAD = 1;
 
 export function* runSweep(job: SweepJob, pool: TablePool): JobSteps {
@@ -69,15 +72,15 @@ class Sweep {
     const { directory, clockMs } = this.#job;
     const { timetables } = this.#pool;
     const reader = this.#pool.reader(directory, table);
-    const { blockCount } = reader.properties;
-    if (isFirst || !timetables.has(table.id))
-      timetables.set(
-        table.id,
-        new Float64Array(Math.ceil(blockCount / this.#job.groupBlocks)).fill(UNREAD),
-      );
+    const { blockCount, minExpiryMs, unsweptBlocks = [] } = reader.properties;
+    const firstMs = minExpiryMs ?? (table.expiringCount > 0 ? UNREAD : NEVER);
+    const isNew = isFirst || !timetables.has(table.id);
+    if (isNew)
+      timetables.set(table.id, new Float64Array(Math.ceil(blockCount / this.#job.groupBlocks)).fill(firstMs));
     const timetable = timetables.get(table.id)!;
     const groupBlocks = Math.ceil(blockCount / timetable.length);
-    const readAheadBytes = timetable.at(-1) === UNREAD ? READ_AHEAD_BYTES : 0;
+    if (isNew) for (const block of unsweptBlocks) timetable[Math.floor(block / groupBlocks)] = UNREAD;
+    const readAheadBytes = firstMs <= clockMs && timetable.at(-1)! <= firstMs ? READ_AHEAD_BYTES : 0;
     const records = reader.iterator({ readAheadBytes, useCache: false });
     let dueMs = NEVER;
     for (let group = 0; group < timetable.length; group++) {
@@ -100,6 +103,7 @@ class Sweep {
     let dueMs = NEVER;
     try {
       records.eachInBlock(block, (record) => {
+        if (fromMs === UNREAD && mayBeUnswept(record.type, record.bytes, record.valueStart)) this.keys.add(record);
         const expiry = dueMsOf(record.expiry, record.type, record.bytes, record.valueStart);
         if (expiry < fromMs || !isLiveType(record.type)) return;
         if (expiry <= this.#job.clockMs) this.keys.add(record);

@@ -1,5 +1,6 @@
 /** The types of values, one row each. commands/dump/value-codecs.ts has their rows for DUMP, RESTORE, imports and exports. */
 
+import { mayBeUnswept } from "../../base/record/unswept-roots.ts";
 import { BLOOM_TYPE, type DataType, JSON_TYPE, SERIES_TYPE } from "../../base/record/data-types.ts";
 import { RecordType } from "../../base/record/record.ts";
 import { exactlyIntegerAt } from "../../base/text/integer.ts";
@@ -8,7 +9,7 @@ import type { BloomFilter } from "../types/bloom/bloom-filter.ts";
 import type { Collection } from "../types/collections/collection.ts";
 import type { Collections } from "../types/collections/collections.ts";
 import { EncodingFlag, PageContent } from "../types/collections/page.ts";
-import { LOST_CONTENT, ROOT_ENCODING_OFFSET } from "../types/collections/root.ts";
+import { contentOf, LOST_CONTENT, ROOT_ENCODING_OFFSET } from "../types/collections/root.ts";
 import type { JsonDocument } from "../types/json/document.ts";
 import type { Series } from "../types/series/series.ts";
 import type { Stream } from "../types/streams/stream.ts";
@@ -20,7 +21,7 @@ const INTEGER_BYTES_MAX = 20;
 const EMBEDDED_BYTES_MAX = 44;
 
 /** A store that has just found a key. */
-interface FoundValue {
+export interface FoundValue {
   readonly found: RecordView;
   readonly filter: BloomFilter;
   readonly strings: Strings;
@@ -37,6 +38,8 @@ interface ValueTypeRow {
   encoding(value: FoundValue): string;
   /** Estimates the bytes of the value, with all its parts. */
   bytes(value: FoundValue): number;
+  /** Starts the sweep that the root asks for. Absent for types without sweeps. */
+  sweep?(value: FoundValue): void;
 }
 
 export interface ValueType extends ValueTypeRow {
@@ -76,21 +79,25 @@ const ROWS: Readonly<Record<ValueType["name"], ValueTypeRow>> = {
     content: PageContent.LIST,
     encoding: () => "quicklist",
     bytes: bytesOf((collections) => collections.list()),
+    sweep: ({ collections }) => collections.resumeSweep(),
   },
   set: {
     content: PageContent.SET,
     encoding: (value) => (flagsOf(value) === 0 ? "intset" : "hashtable"),
     bytes: bytesOf((collections) => collections.set()),
+    sweep: ({ collections }) => collections.resumeSweep(),
   },
   zset: {
     content: PageContent.SORTED_SET,
     encoding: (value) => (isLarge(value) ? "skiplist" : "listpack"),
     bytes: bytesOf((collections) => collections.sortedSet()),
+    sweep: ({ collections }) => collections.resumeSweep(),
   },
   hash: {
     content: PageContent.HASH,
     encoding: (value) => (isLarge(value) ? "hashtable" : "listpack"),
     bytes: bytesOf((collections) => collections.hash()),
+    sweep: ({ collections }) => collections.resumeSweep(),
   },
   [BLOOM_TYPE]: {
     content: PageContent.BLOOM,
@@ -101,16 +108,19 @@ const ROWS: Readonly<Record<ValueType["name"], ValueTypeRow>> = {
     content: PageContent.STREAM,
     encoding: () => "stream",
     bytes: ({ stream }) => stream.open().byteLength,
+    sweep: ({ stream }) => stream.open(),
   },
   [JSON_TYPE]: {
     content: PageContent.JSON,
     encoding: () => "raw",
     bytes: ({ json }) => json.open().byteLength,
+    sweep: ({ json }) => json.open(),
   },
   [SERIES_TYPE]: {
     content: PageContent.SERIES,
     encoding: () => "raw",
     bytes: ({ series }) => series.open().byteLength,
+    sweep: ({ series }) => series.open(),
   },
   damaged: {
     content: LOST_CONTENT,
@@ -129,4 +139,10 @@ export const valueTypeOf = (content: number): ValueType => BY_CONTENT[content]!;
 export function dataTypeOf(content: number): DataType | undefined {
   const name = BY_CONTENT[content]?.name;
   return name === "damaged" ? undefined : name;
+}
+
+/** Continues the sweep of a key that has just been found, if it may have work left. */
+export function resumeSweep(value: FoundValue): void {
+  const { found } = value;
+  if (mayBeUnswept(found.type, found.bytes, found.valueStart)) valueTypeOf(contentOf(found)).sweep?.(value);
 }

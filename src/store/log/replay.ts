@@ -1,5 +1,6 @@
 /** Indexes and counts the records of whole frames: at recovery, and in a replica. */
 
+import { UnsweptKeys } from "./unswept-keys.ts";
 import { assert } from "../../base/assert.ts";
 import type { HashSeed } from "../../base/record/order-hash.ts";
 import {
@@ -68,6 +69,7 @@ export class Replay {
   records = 0;
   /** Chunks of large values that were never completed. */
   readonly orphans = new OrphanedChunks();
+  readonly unswept = new UnsweptKeys();
   /** Called with the key of each record, which is borrowed; undefined if no key is guarded. */
   onKey: ((key: KeyQuery) => void) | undefined = undefined;
   #deletions: number[] = [];
@@ -82,6 +84,7 @@ export class Replay {
     this.#patches = new PatchReplay(parts);
     this.#patches.onKey = (key, { type, bytes, valueStart }) => {
       this.orphans.noteKey(key, type, bytes, valueStart);
+      this.unswept.note(key, type, bytes, valueStart);
       this.onKey?.(key);
     };
     this.#flushedSequence = parts.lsm.flushedSequence;
@@ -209,6 +212,7 @@ export class Replay {
     if (type === RecordType.SLOT_MOVES) this.#noteSlotMoves(segment, query.subKeyEnd, offset);
     if (type === RecordType.CHUNK) this.orphans.noteChunk(query, valueBytesAt(words, offset));
     if (isPart) return;
+    this.unswept.note(query, type, segment.bytes, query.subKeyEnd);
     this.orphans.noteKey(query, type, segment.bytes, query.subKeyEnd);
     if (query.slot >= SYSTEM_SLOT)
       this.#noteSystemKey(query, valueBytesAt(words, offset), frameIndex);

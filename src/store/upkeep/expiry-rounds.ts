@@ -1,5 +1,6 @@
 /** Removes expired keys that no client reads. A round takes all keys that had expired at its start, of memory or of the tables. */
 
+import { resumeSweep } from "../keyspace/value-types.ts";
 import { WorkGroup } from "../../base/scheduler.ts";
 import type { StoreParts } from "../store-parts.ts";
 import { ExpirySweep } from "./expiry-sweep.ts";
@@ -16,9 +17,11 @@ export class ExpiryRounds {
   #hasLeftKeys = false;
   /** Whether a hash has more expired fields than its unit has removed. */
   #hasLeftFields = false;
-  /** A lookup removes a key that has expired. */
+  /** A lookup removes a key that has expired. The tables also report keys that may be unswept. */
   readonly #lookUp = (): void => {
-    if (this.#store.findAny() && this.#store.collections.removeExpiredFields())
+    if (!this.#store.findAny()) return;
+    resumeSweep(this.#store);
+    if (this.#store.collections.removeExpiredFields())
       this.#hasLeftFields = true;
   };
 

@@ -12,6 +12,7 @@
  * frame with the time now and then while keys are going to expire.
  */
 
+import { resumeSweep } from "../keyspace/value-types.ts";
 import type { Timer } from "../../base/clock.ts";
 import { CorruptionError, DiskError } from "../../base/errors.ts";
 import { WorkGroup } from "../../base/scheduler.ts";
@@ -45,6 +46,9 @@ const DISK_CHECK_MS = 1000;
 /** The disk is short of space if less than this many times `minFreeDiskBytes` is free. */
 const SHORT_FACTOR = 2;
 const SWEEP_INTERVAL_MS = 100;
+/** Keys whose work runAside() has put off: how many may wait, and how many are taken up in a second. */
+const RETRIES_MAX = 1024;
+const RESUMED_KEYS_MAX = 128;
 
 /** What housekeeping asks of the store. */
 interface KeptStore extends RemovingStore, EvictingStore {
@@ -71,6 +75,7 @@ export class Housekeeping {
   readonly #diskTimer: Timer;
   readonly #sweepTimer: Timer;
   readonly #removals = new Set<Promise<void>>();
+  readonly #retries: (() => void)[] = [];
   #isClosing = false;
   readonly #tidying: Tidying;
   #isDiskShort = false;
@@ -137,6 +142,7 @@ export class Housekeeping {
     this.#evictIfDue();
     const { replica } = this.#store;
     if (replica === undefined) this.#report(this.#expiry.sweepTables());
+    else lsm.sweeps.restart();
     if (pipeline.hold.isTaken || this.#isClosing) return;
     replica?.continueFlush();
     if (lsm.recount.awaitsFlush && (replica !== undefined || this.mayWrite)) segments.flushAll();
@@ -147,7 +153,7 @@ export class Housekeeping {
     segments.endWide();
     raiseTableFormat(this.#parts);
     this.#store.indexes.maintain();
-    for (const chunks of this.#parts.replay.orphans.take()) void this.#values.hideStaged(chunks);
+    this.#resumeWork();
     if (pipeline.isTimeStill && this.#haveSomeTime(log.clockMs)) this.tellTime();
   }
 
@@ -156,6 +162,24 @@ export class Housekeeping {
     const { log, pipeline, segments } = this.#parts;
     if (!this.mayWrite || pipeline.hold.isTaken || log.hasOpenRecords) return;
     if (log.hasRoomForFrame || segments.roll()) pipeline.tellTime();
+  }
+
+  /** Continues the work on keys that a restart, a failover, a move or a full disk has interrupted. */
+  #resumeWork(): void {
+    const { orphans, unswept } = this.#parts.replay;
+    for (const chunks of orphans.take()) void this.#values.hideStaged(chunks);
+    for (const retry of this.#retries.splice(0, RESUMED_KEYS_MAX)) retry();
+    const resume = (): void => {
+      if (this.#store.findAny()) resumeSweep(this.#store);
+    };
+    for (const { space, key } of unswept.take(RESUMED_KEYS_MAX)) {
+      const run = (): void => void this.runAside(space, key, resume, run);
+      run();
+    }
+  }
+
+  #putOff(retry: (() => void) | undefined): void {
+    if (retry !== undefined && this.#retries.length < RETRIES_MAX) this.#retries.push(retry);
   }
 
   /** Whether there are records that expire after `clockMs`. */
@@ -224,14 +248,15 @@ export class Housekeeping {
     return this.mayWrite && !this.#store.keepsExpired && !this.#parts.feedSources.areSome;
   }
 
-  async #runOn(space: number, key: Buffer, action: () => void): Promise<void> {
+  async #runOn(space: number, key: Buffer, action: () => void, retry?: () => void): Promise<void> {
     const removal = this.#store.runUnit(() => {
       this.#store.space = space;
       this.#store.select(key, 0, key.length);
       // Keys of a moving slot stay as they are.
       const { slotMoves } = this.#parts;
       const slot = this.#store.selectedSlot;
-      if (!slotMoves.isMoving(slot) && !slotMoves.hasLeft(slot)) this.#hide(action);
+      if (slotMoves.isMoving(slot)) this.#putOff(retry);
+      else if (!slotMoves.hasLeft(slot)) this.#hide(action);
     });
     this.#removals.add(removal);
     await removal.finally(() => this.#removals.delete(removal));
@@ -251,9 +276,10 @@ export class Housekeeping {
   /**
    * Runs `action` outside of any command, if this node may write. It changes how the key is stored, and nothing that a client can
    * see. Its writes break no WATCH and invalidate no client's cache, so it must not remove a key that has expired.
+   * If the key may not be written now, `retry` is called in a later second.
    */
-  runAside(space: number, key: Buffer, action: () => void): Promise<void> {
-    const run = () => (this.mayWrite ? this.#runOn(space, key, action) : Promise.resolve());
+  runAside(space: number, key: Buffer, action: () => void, retry?: () => void): Promise<void> {
+    const run = () => (this.mayWrite ? this.#runOn(space, key, action, retry) : this.#putOff(retry));
     // The caller may be in the middle of a batch.
     const done = this.#store
       .nextTurn(WorkGroup.UPKEEP)

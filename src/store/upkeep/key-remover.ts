@@ -1,5 +1,6 @@
 /** Runs units for keys that the store has found itself, expired or to be evicted: many keys a unit, some units a turn. */
 
+import type { FoundValue } from "../keyspace/value-types.ts";
 import { latin1Of } from "../../base/bytes/bytes.ts";
 import { CorruptionError } from "../../base/errors.ts";
 import { Refusal } from "../../base/reply-errors.ts";
@@ -18,11 +19,10 @@ const PASSED_MS = 3_600_000;
 const PASSED_BYTES_MAX = 1 << 20;
 const PASSED_KEY_BYTES = 100;
 
-export interface RemovingStore {
+export interface RemovingStore extends FoundValue {
   space: number;
   readonly boundary: Boundary;
   readonly databases: { numberOf(space: number): number };
-  readonly collections: { removeExpiredFields(): boolean };
   select(bytes: Uint8Array, start: number, end: number): void;
   findAny(): boolean;
   prefetch(keys: readonly Buffer[]): Promise<void>;

@@ -2,6 +2,7 @@
  * The collections that the current command works on. Objects are used again by later commands: what they show is valid until
  * the command ends.
  */
+import { namedVersion } from "../../../lsm/keys/chunk-filter.ts";
 import { earliestFieldExpiry, RecordType } from "../../../base/record/record.ts";
 import type { Collection, CollectionParts, EncodingLimits } from "./collection.ts";
 import { Hash } from "./hash.ts";
@@ -172,6 +173,11 @@ export class Collections {
     if (removed > 0 || !hash.exists) this.#parts.announce("hexpired");
     if (!hash.exists) this.#parts.announce("del");
     return hash.exists && hash.expiredCount > 0;
+  }
+
+  /** Sweeps the large collection that has just been found. */
+  resumeSweep(): void {
+    this.#parts.startSweep(namedVersion(this.#parts.found));
   }
 
   /** One step of KeySweeps. */

@@ -15,6 +15,7 @@
  *
  * Hot: select, put and remove allocate nothing unless a name is long.
  */
+import { areSparse } from "../../../base/record/unswept-roots.ts";
 import { assert } from "../../../base/assert.ts";
 import { copyBytes, copyOf } from "../../../base/bytes/bytes.ts";
 import { orderHash } from "../../../base/record/order-hash.ts";
@@ -342,8 +343,7 @@ export class HashedPages {
 
   #isJoinDue(): boolean {
     const { pageCount, bytes } = this.state;
-    if (pageCount === 1) return false;
-    if (bytes >= pageCount * (PAGE_BYTES * 0.4) && 2 * this.count >= pageCount) return false;
+    if (!areSparse(pageCount, bytes, this.count)) return false;
     const last = pageCount - 1;
     const target = hashedPageOf(last, last);
     if (!this.#parts.useAnySize(false)) return this.#areShort(last, target);

@@ -2,7 +2,7 @@
  * Work on the parts of large collections and streams that is too much for the unit of a command. It runs in the background, in steps.
  *
  * A step learns from the stored key what is left to do. So a sweep may end at any time, for example when the node stops being the
- * writer: a later command on the key starts it again.
+ * writer: the next one finds the key by its root (base/record/unswept-roots.ts).
  */
 import type { Records } from "../../records/records.ts";
 
@@ -12,8 +12,8 @@ const TURN_STEPS_MAX = 8;
 const WAITING_BYTES_MAX = 4 << 20;
 const SWEEP_BYTES = 200;
 
-/** Selects the key and runs `action` in a later turn, as a unit of its own, if this node may write the key then. */
-export type RunAside = (space: number, key: Buffer, action: () => void) => Promise<void>;
+/** Selects the key and runs `action` in a later turn, as a unit of its own, if this node may write the key then. Otherwise `retry` is called later. */
+export type RunAside = (space: number, key: Buffer, action: () => void, retry?: () => void) => Promise<void>;
 
 interface Sweep {
   readonly space: number;
@@ -40,11 +40,16 @@ export class KeySweeps {
 
   /** Sweeps the selected key, whose parts have this version. */
   start(version: number): void {
+    if (this.#versions.has(version)) return;
+    this.#add({ space: this.#records.space, key: this.#records.copySelectedKey(), version });
+  }
+
+  #add(sweep: Sweep): void {
+    const { key, version } = sweep;
     if (this.#versions.has(version) || this.#bytes >= WAITING_BYTES_MAX) return;
-    const key = this.#records.copySelectedKey();
     this.#versions.add(version);
     this.#bytes += key.length + SWEEP_BYTES;
-    this.#waiting.push({ space: this.#records.space, key, version });
+    this.#waiting.push(sweep);
     if (this.#runningCount < TURN_STEPS_MAX) void this.#run();
   }
 
@@ -53,9 +58,10 @@ export class KeySweeps {
     while (this.#waiting.length > 0) {
       const sweep = this.#waiting.shift()!;
       let hasMore = false;
-      await this.#runAside(sweep.space, sweep.key, () => {
+      const step = (): void => {
         hasMore = this.#step(sweep.version);
-      });
+      };
+      await this.#runAside(sweep.space, sweep.key, step, () => this.#add(sweep));
       if (hasMore) this.#waiting.push(sweep);
       else {
         this.#versions.delete(sweep.version);

@@ -44,8 +44,8 @@ export interface ByteRange {
 export interface ValueEffects {
   /** Makes the store report writes to `guards` for as long as there are any. */
   hookWrites(): void;
-  /** Selects the key and runs `action` in a later turn, as a unit of its own, if this node may write the key then. */
-  runAside(space: number, key: Buffer, action: () => void): Promise<void>;
+  /** Selects the key and runs `action` in a later turn, as a unit of its own, if this node may write the key then. Otherwise `retry` is called later. */
+  runAside(space: number, key: Buffer, action: () => void, retry: () => void): Promise<void>;
 }
 
 const chunkedValue = Buffer.alloc(CHUNKED_VALUE_BYTES);
@@ -203,7 +203,7 @@ export class Values {
     };
     do {
       isExposed = false;
-      await this.#effects.runAside(space, key, hide);
+      await this.#effects.runAside(space, key, hide, () => void this.hideStaged({ space, key, version, count }));
       index += EMPTIED_PER_UNIT;
     } while (isExposed && index < count);
   }
