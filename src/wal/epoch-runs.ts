@@ -11,6 +11,9 @@
  * shows where a run starts. Deleted frames are committed, so no truncation ever makes it wrong. A log that has never
  * left epoch 0, as of a node by itself, has no such file.
  *
+ * Only the newest KEPT_RUNS runs of deleted frames are kept. The frames before them count as epoch 0. They are committed, and no
+ * log can be continued from there: a node that is so far behind needs a copy.
+ *
  *   {"format":1,"runs":[[epoch,first],…],"checksum":"<XXH64 of the text of runs, 16 hex digits>"}
  */
 import { z } from "zod";
@@ -33,6 +36,14 @@ const schema = z.strictObject({
   runs: z.array(z.tuple([number, number])).min(1),
   checksum: z.string(),
 });
+
+export const KEPT_RUNS = 4096;
+
+/** Returns the runs with at most KEPT_RUNS that start before frame `end`, after one of epoch 0 for all older ones. */
+export function recentRuns(runs: readonly EpochRun[], end = Number.POSITIVE_INFINITY): EpochRun[] {
+  const oldCount = runs.findLastIndex((run) => run.first < end) + 1 - KEPT_RUNS;
+  return oldCount > 1 ? runs.toSpliced(0, oldCount, { epoch: 0, first: 1 }) : [...runs];
+}
 
 export class EpochRuns {
   #runs: EpochRun[];
@@ -63,6 +74,13 @@ export class EpochRuns {
   /** Drops the runs that start behind `last`. */
   truncate(last: number): void {
     this.#runs = this.#runs.filter((run) => run.first <= last);
+  }
+
+  /** REQUIRES: the frames before `first` are deleted. */
+  forgetBefore(first: number): void {
+    const runs = recentRuns(this.#runs, first);
+    this.#storedCount -= this.#runs.length - runs.length;
+    this.#runs = runs;
   }
 
   /** Returns true if the frames before `first` can be deleted without a write of EPOCHS. */

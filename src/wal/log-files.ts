@@ -159,6 +159,8 @@ export class LogFiles {
 
   #delete(count: number, wasToBeKept: boolean): void {
     const { firstIndex } = this.segments[count]!;
+    // The files that go now may return after a crash.
+    this.#epochs.forgetBefore(this.segments[0]!.firstIndex);
     const doomed = this.segments.splice(0, count);
     for (const old of doomed) removeIfPresent(this.#fileSystem, old.file.path);
     this.#deleted.push(...doomed);

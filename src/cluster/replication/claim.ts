@@ -119,9 +119,7 @@ export class Claim {
     if (message.epoch !== this.epoch || this.#phase !== "fetching") return;
     if (from !== this.#best!.nodeId || !isAt(message, log.table)) return;
     if (!message.isAvailable) {
-      out.log(`${from} no longer has the log from ${log.lastIndex + 1}: it shall claim itself`);
-      out.send(from, { type: "handover", epoch: this.epoch });
-      this.#hasYielded = true;
+      this.#yieldTo(from);
       return;
     }
     if (message.last > this.#best!.table.lastIndex || message.runs.length === 0) return;
@@ -145,6 +143,13 @@ export class Claim {
     if (this.#phase === "sealing") this.#choose(nowMs);
     if (this.#phase === "truncating" && log.isSteady) this.#fetchOrSync();
     return this.#phase === "syncing" && log.isDurable ? "ready" : "working";
+  }
+
+  #yieldTo(nodeId: string): void {
+    const { log, out } = this.#context;
+    out.log(`${nodeId} no longer has the log from ${log.lastIndex + 1}: it shall claim itself`);
+    out.send(nodeId, { type: "handover", epoch: this.epoch });
+    this.#hasYielded = true;
   }
 
   #document(): SetState {
@@ -176,6 +181,10 @@ export class Claim {
     this.#best = best;
     const common = log.table.commonPrefix(best.table);
     out.log(`epoch ${this.epoch}: ${best.nodeId} has the best log, up to ${best.table.lastIndex}`);
+    if (best.table.hasForgotten(common)) {
+      this.#yieldTo(best.nodeId);
+      return;
+    }
     this.#phase = "truncating";
     if (common < log.lastIndex) log.truncate(common);
   }

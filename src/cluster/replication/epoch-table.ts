@@ -8,14 +8,15 @@
  * replication must know about two logs: how far they agree, and which one is ahead. An index alone says neither.
  *
  * Invariants: epochs and first indexes ascend strictly; the first run starts at 1; no run starts behind `last`.
- * An empty log is at (epoch 0, index 0), which every log has passed. Epoch 0 is a standalone directory's.
+ * An empty log is at (epoch 0, index 0), which every log has passed. Epoch 0 is a standalone directory's, and stands
+ * for epochs that are forgotten (wal/epoch-runs.ts).
  *
  * Encoded, all varints: last index, run count, then per run the differences to the run before: epoch, first index.
  */
 
 import { assert } from "../../base/assert.ts";
 import { varintBytes, writeVarint } from "../../base/bytes/varint.ts";
-import type { EpochRun } from "../../wal/epoch-runs.ts";
+import { type EpochRun, KEPT_RUNS, recentRuns } from "../../wal/epoch-runs.ts";
 import type { FieldReader } from "./field-reader.ts";
 
 /** A place in a log. */
@@ -24,7 +25,7 @@ export interface Position {
   readonly index: number;
 }
 
-/** What a peer's table may have: an epoch each second for half a day. */
+/** What a peer's table may have. Earlier versions send all their runs. */
 export const EPOCH_RUNS_MAX = 65_536;
 
 /** Order of logs by what they end with: negative, 0 or positive. */
@@ -33,7 +34,7 @@ export function comparePositions(a: Position, b: Position): number {
 }
 
 export class EpochTable {
-  readonly #runs: EpochRun[];
+  #runs: EpochRun[];
   #last: number;
 
   /** REQUIRES: runs as the invariants say. Copies them. */
@@ -88,6 +89,16 @@ export class EpochTable {
     assert(last >= 0 && last <= this.#last, "a truncation behind the end");
     while (this.#runs.length > 0 && this.#runs.at(-1)!.first > last) this.#runs.pop();
     this.#last = last;
+  }
+
+  /** REQUIRES: the frames before `first` are committed, and are sent to no node any more. */
+  forgetBefore(first: number): void {
+    this.#runs = recentRuns(this.#runs, first);
+  }
+
+  /** Whether epochAt() may answer 0 in place of the frame's epoch. */
+  hasForgotten(index: number): boolean {
+    return this.#runs.length > KEPT_RUNS && this.#runs[0]!.epoch === 0 && index < this.#runs[1]!.first;
   }
 
   /** Runs of the frames [first, last]; the first one starts at `first`. */

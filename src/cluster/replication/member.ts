@@ -245,6 +245,7 @@ export class Member {
         break;
       case "retained":
         log.firstRetained = event.first;
+        log.table.forgetBefore(Math.min(event.first, log.commit));
         break;
       case "confirm":
         this.#writer?.confirm(event.token, nowMs);

@@ -21,6 +21,7 @@
  * Invariants: I1 one node per epoch appends and seals. I2 an answer in epoch e leaves only while e is the persisted
  * promise. I8 what is acknowledged as durable is on stable storage. I9 a seal answer means that no grant is left.
  */
+import { recentRuns } from "../../wal/epoch-runs.ts";
 import { assert } from "../../base/assert.ts";
 import type { Context } from "./context.ts";
 import { EpochTable } from "./epoch-table.ts";
@@ -236,6 +237,7 @@ export class Replica {
     const { table } = this.#context.log;
     const end = Math.min(message.last, table.lastIndex);
     for (let at = message.previous.index + 1; at <= end; at++) {
+      if (at <= this.#context.log.commit && table.hasForgotten(at)) continue;
       if (table.epochAt(at) !== epochInMessage(message, at)) return at;
     }
     return undefined;
@@ -278,7 +280,7 @@ export class Replica {
       epoch: this.#promise.epoch,
       incarnation,
       sequence,
-      runs: [...log.table.runs],
+      runs: recentRuns(log.table.runs),
       last: log.lastIndex,
     });
   }
@@ -292,7 +294,7 @@ export class Replica {
       epoch: this.#promise.epoch,
       incarnation,
       isComplete,
-      runs: [...table.runs],
+      runs: recentRuns(table.runs),
       last: table.lastIndex,
     });
   }

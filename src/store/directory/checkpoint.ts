@@ -21,7 +21,7 @@ import { encodeCopy, manifestName } from "../../lsm/manifest/manifest.ts";
 import type { TableMeta, VersionState } from "../../lsm/manifest/version-edit.ts";
 import { openTableFile } from "../../lsm/table/open-files.ts";
 import { tablePath } from "../../lsm/table/table-writer.ts";
-import type { EpochRun } from "../../wal/epoch-runs.ts";
+import { type EpochRun, recentRuns } from "../../wal/epoch-runs.ts";
 import {
   type ArenaViews,
   type FrameFields,
@@ -142,7 +142,7 @@ export async function captureCheckpoint(
   return {
     ...{ seed, last, files, release, releaseFile, heldTables },
     hasLostKeys: lsm.corruption.hasLostKeys,
-    runs: log.epochRuns.filter(({ first }) => first <= last),
+    runs: recentRuns(log.epochRuns.filter(({ first }) => first <= last)),
     bytes: files.reduce((sum, { bytes }) => sum + bytes, 0),
     read: async (file, offset, into) => {
       const content = contents[file];
