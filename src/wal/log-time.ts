@@ -4,21 +4,26 @@
  * A log can be hours ahead, when the clock of some writer was. Were time to stand still until the clock has caught up, no key
  * would expire for as long. So it goes on, at half speed.
  *
- * A long lead takes hours or years to end, so clients are shielded from it: times to live are converted to and from that speed, and
- * new IDs and timestamps are the system's. A short lead is usual after a failover. It ends soon, and timestamps keep their order.
+ * Clients are shielded from a lead of a second or more: durations and times are converted to and from that speed. New IDs and
+ * timestamps are the system's from a minute on. A shorter lead is usual after a failover. It ends soon, and they keep their order.
  */
 import type { Clock } from "../base/clock.ts";
 
 const SPEED = 0.5;
-const LONG_LEAD_MS = 10 * 60_000;
+const LEAD_MS_MIN = 1000;
+const LONG_LEAD_MS = 60_000;
+/** The two clocks may drift apart by so much before the anchor is set again. */
+const DRIFT_MS_MAX = 20;
 
 export class LogTime {
   readonly #clock: Clock;
   readonly #log: { readonly clockMs: number };
   /** Since when the system's time is behind, and what it was then. */
   #behind: { readonly sinceMs: number; readonly fromMs: number } | undefined = undefined;
-  /** The lead at the last call of nowMs(); 0 unless it was a long one. */
-  #longLeadMs = 0;
+  /** The lead at the last call of nowMs(); 0 below LEAD_MS_MIN. */
+  #leadMs = 0;
+  /** A moment of the lead on both clocks. It stays the same, so that two dumps of a value are equal. */
+  #anchor = { logMs: 0, wallMs: 0 };
 
   constructor(clock: Clock, log: { readonly clockMs: number }) {
     this.#clock = clock;
@@ -55,7 +60,9 @@ export class LogTime {
       this.#behind = { sinceMs: monotonicMs, fromMs: clockMs };
       slowMs = clockMs;
     }
-    this.#longLeadMs = slowMs - wallMs >= LONG_LEAD_MS ? slowMs - wallMs : 0;
+    this.#leadMs = slowMs - wallMs >= LEAD_MS_MIN ? slowMs - wallMs : 0;
+    const driftMs = (slowMs - this.#anchor.logMs) / SPEED - (wallMs - this.#anchor.wallMs);
+    if (Math.abs(driftMs) > DRIFT_MS_MAX) this.#anchor = { logMs: slowMs, wallMs };
     if (wallMs < slowMs) return slowMs;
     this.#behind = undefined;
     return wallMs;
@@ -63,18 +70,35 @@ export class LogTime {
 
   /** Returns by how much the log's time advances within a client's duration. Hot. */
   fromDuration(durationMs: number): number {
-    if (this.#longLeadMs === 0) return durationMs;
-    return Math.max(durationMs - this.#longLeadMs, Math.ceil(durationMs * SPEED));
+    if (this.#leadMs === 0) return durationMs;
+    return Math.max(durationMs - this.#leadMs, Math.ceil(durationMs * SPEED));
   }
 
   /** Returns the duration in which the log's time advances by `spanMs`. */
   toDuration(spanMs: number): number {
-    return this.#longLeadMs === 0 ? spanMs : Math.min(spanMs + this.#longLeadMs, spanMs / SPEED);
+    return this.#leadMs === 0 ? spanMs : Math.min(spanMs + this.#leadMs, spanMs / SPEED);
   }
 
   /** Returns the time for a new ID or sample, when the log's is `nowMs`. Hot. */
   timestampAt(nowMs: number): number {
-    return this.#longLeadMs === 0 ? nowMs : this.#clock.wallMs();
+    return this.#leadMs < LONG_LEAD_MS ? nowMs : this.#clock.wallMs();
+  }
+
+  /** Returns a stored time, past or future, on the system's clock. 0 and −1, which stand for none, stay. */
+  exported(timeMs: number): number {
+    if (this.#leadMs === 0 || timeMs <= 0) return timeMs;
+    const { logMs, wallMs } = this.#anchor;
+    // Before the lead began, the log's time ran at full speed.
+    const earliestMs = Math.max(1, timeMs - (logMs - wallMs) / SPEED);
+    return Math.min(timeMs, Math.max(earliestMs, wallMs + (timeMs - logMs) / SPEED));
+  }
+
+  /** The other way round. */
+  imported(systemMs: number): number {
+    if (this.#leadMs === 0 || systemMs <= 0) return systemMs;
+    const { logMs, wallMs } = this.#anchor;
+    const latestMs = systemMs + (logMs - wallMs) / SPEED;
+    return Math.max(systemMs, Math.min(latestMs, logMs + Math.ceil((systemMs - wallMs) * SPEED)));
   }
 
   /** What this will be, or was, when the system's time is `systemMs`. `nowMs`: what it is. */

@@ -83,7 +83,7 @@ function save({ server, store, reply }: CommandContext): void {
   } else {
     const index = store.log.newestIndex;
     store.prepare(() => new Promise<void>((resolve) => whenDurable(server, index, resolve)));
-    server.statistics.noteSave(store.nowMs);
+    server.statistics.noteSave(server.clock.wallMs());
   }
   if (error === undefined) reply.ok();
   else reply.error(Buffer.from(error).toString("latin1"));
@@ -99,7 +99,7 @@ function backgroundSave({ server, store, client, request, reply }: CommandContex
     return;
   }
   if (!saves.isOn) {
-    const startMs = store.nowMs;
+    const startMs = server.clock.wallMs();
     whenDurable(server, store.log.newestIndex, () => server.statistics.noteSave(startMs));
   } else if (client.routing?.isPeer === true && transaction === undefined) {
     void saves.request({ isForReplica: true, isBaseForced });

@@ -52,7 +52,7 @@ export function clientLine(client: Client, context: CommandContext): string {
   const { pieceBytes } = reply;
   const ageMs = monotonicMs - client.connectedMs;
   // The store's clock stands still while no command runs. A client that connects then would seem to be idle for too long.
-  const idleMs = Math.min(ageMs, store.nowMs - client.lastActiveMs);
+  const idleMs = Math.min(ageMs, store.pipeline.time.toDuration(store.nowMs - client.lastActiveMs));
   const fields: [string, string | number][] = [
     ["id", client.id],
     ["addr", client.address],

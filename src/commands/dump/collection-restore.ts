@@ -1,5 +1,6 @@
 /** Builds a list, set, hash or sorted set of any size from Redis's format, within a job. */
 
+import type { LogTime } from "../../wal/log-time.ts";
 import { missingCase } from "../../base/assert.ts";
 import { BAD_FORMAT, ensure } from "../../rdb/byte-reader.ts";
 import type { RdbValue } from "../../rdb/rdb-values.ts";
@@ -36,7 +37,7 @@ export interface RestoredCollection extends BuiltCollection {
   readonly readCount: number;
 }
 
-function* elementsOf(value: CollectionValue): Generator<JobElement> {
+function* elementsOf(value: CollectionValue, time: LogTime): Generator<JobElement> {
   const element = new JobElement();
   if (value.type === "sorted set") {
     for (const { member, score } of value.elements) {
@@ -45,7 +46,7 @@ function* elementsOf(value: CollectionValue): Generator<JobElement> {
     }
   } else if (value.type === "hash") {
     for (const { field, value: text, expiresAtMs } of value.elements) {
-      element.score = expiresAtMs;
+      element.score = time.imported(expiresAtMs);
       yield element.setName(field, 0, field.length).setValue(text, 0, text.length);
     }
   } else if (value.type === "list" || value.type === "set") {
@@ -76,13 +77,14 @@ export function* buildCollection(
   job: Job,
   value: CollectionValue,
   expiryMs: number,
+  time: LogTime,
 ): Steps<RestoredCollection> {
   const builder =
     value.type === "list"
       ? new ListBuilder(job)
       : new NamedBuilder(job, CONTENTS[value.type], refuseRepeatedName);
   let readCount = 0;
-  for (const element of elementsOf(value)) {
+  for (const element of elementsOf(value, time)) {
     if (isLive(value, element, expiryMs)) builder.add(element);
     else if (element.encodedBytesMax > LONG_BYTES) yield;
     if (builder.isFull) yield* builder.flush();
@@ -102,11 +104,12 @@ export function saveShortCollection(
   value: CollectionValue,
   expiry: number,
   expiryMs: number,
+  time: LogTime,
 ): Omit<RestoredCollection, "save"> {
   const read = { count: 0, byteLength: 0 };
   let count = 0;
   const visit = (add: (element: JobElement) => void): void => {
-    for (const element of elementsOf(value)) {
+    for (const element of elementsOf(value, time)) {
       read.count++;
       read.byteLength += element.encodedBytesMax;
       if (!areFew(read)) throw TOO_MANY_ELEMENTS;

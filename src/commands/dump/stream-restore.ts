@@ -1,5 +1,7 @@
 /** Builds a stream of any size from Redis's format (rdb/rdb-stream.ts), within a job. */
 
+import type { LogTime } from "../../wal/log-time.ts";
+import type { Store } from "../../store/store.ts";
 import { CommandError } from "../../base/reply-errors.ts";
 import { ensure } from "../../rdb/byte-reader.ts";
 import { bytesOfStrings, type StreamPart } from "../../rdb/rdb-stream.ts";
@@ -65,7 +67,7 @@ function* batchesOf(job: Job, parts: Iterable<StreamPart>): Generator<Batch> {
 }
 
 /** May be called again after an interrupt. */
-function apply(stream: Stream, change: Change): void {
+function apply(stream: Stream, change: Change, time: LogTime): void {
   const { part } = change;
   if (part.kind === "entry") stream.entries.add(new StreamId(part.id), joined(part.strings), 0);
   else if (part.kind === "state") {
@@ -73,10 +75,10 @@ function apply(stream: Stream, change: Change): void {
     stream.root.deletedIdMax.set(new StreamId(part.deletedIdMax));
     stream.root.entriesAdded = part.entriesAdded;
   } else if (part.kind !== "noted" && part.kind !== "passed" && part.kind !== "producers")
-    applyToGroup(stream, change);
+    applyToGroup(stream, change, time);
 }
 
-function applyToGroup({ group, root }: Stream, change: Change): void {
+function applyToGroup({ group, root }: Stream, change: Change, time: LogTime): void {
   const { part } = change;
   const { name } = change.group!;
   group.find(name, 0, name.length);
@@ -88,11 +90,11 @@ function applyToGroup({ group, root }: Stream, change: Change): void {
   if (part.kind === "released") group.release(new StreamId(part.id), deliveriesOf(part.deliveries));
   else {
     const consumer = change.consumer!;
-    group.enter(consumer.name, 0, consumer.name.length, consumer.seenMs);
-    group.consumer.activeMs = consumer.activeMs;
+    group.enter(consumer.name, 0, consumer.name.length, time.imported(consumer.seenMs));
+    group.consumer.activeMs = time.imported(consumer.activeMs);
   }
   if (part.kind === "pending")
-    group.assign(new StreamId(part.id), part.deliveredMs, deliveriesOf(part.deliveries));
+    group.assign(new StreamId(part.id), time.imported(part.deliveredMs), deliveriesOf(part.deliveries));
   group.save();
 }
 
@@ -111,7 +113,7 @@ export function* checkStream(job: Job, parts: Iterable<StreamPart>, payloadBytes
 /** After each step it uses no part that it has read. */
 export function* buildStream(
   job: Job,
-  stream: Stream,
+  { stream, pipeline }: Store,
   parts: Iterable<StreamPart>,
 ): Steps<{ save(expiry: number): void }> {
   const staged = new StagedParts(job);
@@ -121,7 +123,7 @@ export function* buildStream(
     yield () => {
       job.selectTarget();
       stream.openStaged(job.stagedVersion, root);
-      for (const change of changes) apply(stream, change);
+      for (const change of changes) apply(stream, change, pipeline.time);
       root = stream.saveStaged();
     };
   return { save: (expiry) => staged.publish(root!, expiry) };

@@ -154,7 +154,7 @@ export class StreamWriter {
     let releasedCount = 0;
     yield* this.#eachPending(open, undefined, pendingCount, (pending) => {
       writer.raw(pending.id.bytes);
-      writer.time(pending.deliveredMs);
+      this.#time(pending.deliveredMs);
       writer.uint64(exactDeliveries(pending.deliveries));
       if (pending.isReleased) releasedCount++;
     });
@@ -184,11 +184,15 @@ export class StreamWriter {
     return name;
   }
 
+  #time(timeMs: number): void {
+    this.#parts.writer.time(this.#parts.store.pipeline.time.exported(timeMs));
+  }
+
   #consumerHead(name: Buffer, seenMs: number, activeMs: number, pendingCount: number): void {
     const { writer, dialect } = this.#parts;
     writer.text(name);
-    writer.time(seenMs);
-    if (dialect.hasActiveTimes) writer.time(activeMs);
+    this.#time(seenMs);
+    if (dialect.hasActiveTimes) this.#time(activeMs);
     writer.uint64(pendingCount);
   }
 

@@ -77,10 +77,10 @@ function collection(rdbType: number): ValueCodec<CollectionValue> {
     rdbType: () => rdbType,
     write: (values, facts) => values.elements(facts),
     doneCount: (values) => values.doneCount,
-    build: ({ job, expiryMs }, value) => buildCollection(job, value, expiryMs),
-    *restore({ job, expiryMs }, value, payload) {
+    build: ({ store, job, expiryMs }, value) => buildCollection(job, value, expiryMs, store.pipeline.time),
+    *restore({ store, job, expiryMs }, value, payload) {
       yield* job.reserve(MEMORY_FACTOR * payload.byteLength);
-      const built = yield* buildCollection(job, value, expiryMs);
+      const built = yield* buildCollection(job, value, expiryMs, store.pipeline.time);
       ensure(built.readCount > 0);
       return built;
     },
@@ -134,10 +134,10 @@ const CODECS: ValueCodecs = {
     rdbType: ({ streams }) => streams.type,
     write: ({ streams }, { key, count }) => streams.whole(key, count),
     doneCount: ({ streams }) => streams.entryCount,
-    build: ({ store, job }, { elements }) => buildStream(job, store.stream, elements),
+    build: ({ store, job }, { elements }) => buildStream(job, store, elements),
     *restore({ store, job }, { elements }, payload) {
       yield* checkStream(job, elements, payload.byteLength);
-      return yield* buildStream(job, store.stream, payload.readAgain().elements);
+      return yield* buildStream(job, store, payload.readAgain().elements);
     },
   },
   [JSON_TYPE]: {

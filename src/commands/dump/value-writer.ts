@@ -169,12 +169,13 @@ export class ValueWriter {
   *elements(facts: ValueFacts): Steps {
     const { job, writer, outlet } = this.#parts;
     const { content, count } = facts;
-    if (this.#expiryFormOf(facts) === "redis") writer.time(facts.fieldExpiry);
+    const earliest = this.#parts.store.pipeline.time.exported(facts.fieldExpiry);
+    if (this.#expiryFormOf(facts) === "redis") writer.time(earliest);
     writer.uint64(count);
     const visit = (elements: SourceElements, index: number): void => {
       // Redis writes a skip list from its end, and so reads it faster.
       elements.show(content === PageContent.SORTED_SET ? count - 1 - index : index);
-      if (content === PageContent.HASH) this.#field(facts, elements as Hash);
+      if (content === PageContent.HASH) this.#field(facts, elements as Hash, earliest);
       else writer.text(elements.bytes, elements.from, elements.to);
       if (content === PageContent.SORTED_SET) writer.double((elements as SortedSet).score);
       this.doneCount++;
@@ -182,11 +183,11 @@ export class ValueWriter {
     yield* job.each({ from: 0, to: count, open: () => openSource(job, facts), visit }, outlet);
   }
 
-  #field(facts: ValueFacts, hash: Hash): void {
+  #field(facts: ValueFacts, hash: Hash, earliest: number): void {
     const { writer } = this.#parts;
-    const { expiry } = hash;
+    const expiry = this.#parts.store.pipeline.time.exported(hash.expiry);
     const form = this.#expiryFormOf(facts);
-    if (form === "redis") writer.uint64(expiry === 0 ? 0 : expiry - facts.fieldExpiry + 1);
+    if (form === "redis") writer.uint64(expiry === 0 ? 0 : Math.max(0, expiry - earliest) + 1);
     writer.text(hash.bytes, hash.from, hash.to);
     writer.text(hash.valueBytes, hash.valueFrom, hash.valueTo);
     if (form === "valkey") writer.time(expiry === 0 ? -1 : expiry);

@@ -75,7 +75,7 @@ const evaluate = (context: CommandContext, isReadCommand: boolean): void => {
 const refuseUnknown = ({ server, client, store, request, reply }: CommandContext): void => {
   reply.error(NO_SCRIPT);
   if (!server.clients.isMonitored) return;
-  const line = monitorLine(client, request, store.nowMs);
+  const line = monitorLine(client, request, store.pipeline.time.timestampAt(store.nowMs));
   server.broker.stage(() => sendToMonitors(server, line));
 };
 

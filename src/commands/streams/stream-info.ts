@@ -66,7 +66,8 @@ function progressOf({ server }: CommandContext, group: ConsumerGroup): Fields {
 
 function consumers(context: CommandContext): void {
   const { consumer, consumerCount } = subcommandGroup(existingStream(context), context.request);
-  const since = (ms: number) => (ms === NEVER ? NEVER : Math.max(0, context.store.nowMs - ms));
+  const { nowMs, pipeline } = context.store;
+  const since = (ms: number) => (ms === NEVER ? NEVER : pipeline.time.toDuration(Math.max(0, nowMs - ms)));
   replyEach(context, consumer, consumerCount, () => ({
     pending: consumer.pendingCount,
     idle: since(consumer.seenMs),
@@ -95,7 +96,7 @@ function replyPending(context: CommandContext, countMax: number, consumer?: Stre
     reply.array(consumer === undefined ? 4 : 3);
     replyId(reply, pending.id);
     if (consumer === undefined) replyName(reply, pending.owner);
-    reply.integer(pending.deliveredMs);
+    reply.integer(context.store.pipeline.time.exported(pending.deliveredMs));
     replyDeliveries(reply, pending.deliveries);
   }
 }
@@ -103,9 +104,10 @@ function replyPending(context: CommandContext, countMax: number, consumer?: Stre
 function fullFields(context: CommandContext, countMax: number): Fields {
   const { entries, group, root } = context.store.stream;
   const { consumer } = group;
+  const { time } = context.store.pipeline;
   const consumerFields = (): Fields => ({
-    "seen-time": consumer.seenMs,
-    ...(context.server.config.isRedis74 && { "active-time": consumer.activeMs }),
+    "seen-time": time.exported(consumer.seenMs),
+    ...(context.server.config.isRedis74 && { "active-time": time.exported(consumer.activeMs) }),
     "pel-count": consumer.pendingCount,
     pending: () => replyPending(context, countMax, consumer),
   });

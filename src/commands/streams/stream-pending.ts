@@ -82,8 +82,8 @@ const xack = (context: CommandContext): void => {
 };
 
 /** A released entry has been idle for ever. */
-const idleMsOf = ({ isReleased, deliveredMs }: PendingEntry, nowMs: number): number =>
-  isReleased ? Number.POSITIVE_INFINITY : Math.max(0, nowMs - deliveredMs);
+const idleMsOf = ({ isReleased, deliveredMs }: PendingEntry, store: CommandContext["store"]): number =>
+  isReleased ? Number.POSITIVE_INFINITY : store.pipeline.time.toDuration(Math.max(0, store.nowMs - deliveredMs));
 
 /** Reads the value of RETRYCOUNT. Returns undefined if it is negative. */
 const retryCountArgument = (
@@ -208,7 +208,7 @@ const replyPendingRange = (context: CommandContext, first: number, idleMsMin: nu
     isThere && count < countMax && pending.id.compare(end) <= 0;
     isThere = pending.next(consumer)
   ) {
-    const idleMs = idleMsOf(pending, store.nowMs);
+    const idleMs = idleMsOf(pending, store);
     if (idleMs < idleMsMin) continue;
     reply.array(4);
     replyId(reply, pending.id);
@@ -270,7 +270,7 @@ class Claims {
       this.deleted.push(new StreamId().set(wanted));
       return;
     }
-    if (isPending && idleMsOf(pending, nowMs) < this.#idleMsMin) return;
+    if (isPending && idleMsOf(pending, this.#context.store) < this.#idleMsMin) return;
     if (this.claimed.length === 0) enterConsumer(this.#context, CONSUMER_AT);
     const before = isPending ? pending.deliveries : 1;
     const counted = this.isJustId ? before : oneMoreDelivery(before);
@@ -315,8 +315,8 @@ const claimOptions = (
   for (let index = first; index < request.count; index++) {
     if (isWord(request, index, "force")) claims.isForced = true;
     else if (isWord(request, index, "justid")) claims.isJustId = true;
-    else if (isOption(request, index, "idle")) claims.deliveredMs = nowMs - value(++index, "IDLE");
-    else if (isOption(request, index, "time")) claims.deliveredMs = value(++index, "TIME");
+    else if (isOption(request, index, "idle")) claims.deliveredMs = nowMs - store.pipeline.time.fromDuration(value(++index, "IDLE"));
+    else if (isOption(request, index, "time")) claims.deliveredMs = store.pipeline.time.imported(value(++index, "TIME"));
     else if (isOption(request, index, "retrycount"))
       claims.deliveries = retryCountArgument(request, ++index, invalid("RETRYCOUNT"));
     else if (isOption(request, index, "lastid")) idArgument(request, ++index, lastId);

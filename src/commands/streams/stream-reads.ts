@@ -284,13 +284,13 @@ const claim = (context: CommandContext, stream: Stream): number => {
     if (!entries.find(id)) return false;
     if (count === 0) enterConsumer(context, options.groupAt + 1);
     pending.find(id);
-    replyClaimed(reply, entries, nowMs - pending.deliveredMs, pending.deliveries);
+    replyClaimed(reply, entries, store.pipeline.time.toDuration(nowMs - pending.deliveredMs), pending.deliveries);
     group.assign(id, nowMs, oneMoreDelivery(pending.deliveries));
     group.consumer.activeMs = nowMs;
     count++;
     return true;
   };
-  idleEntries.claim(group, nowMs, options.claimIdleMs, { name, take, hasEnough });
+  idleEntries.claim(group, nowMs, store.pipeline.time.fromDuration(options.claimIdleMs), { name, take, hasEnough });
   options.earliestMs = Math.min(options.earliestMs, idleEntries.earliestMs);
   return count;
 };
@@ -360,7 +360,8 @@ const missing = (context: CommandContext, hasWaited: boolean): ElementsMissing =
   if (claimIdleMs === NO_CLAIM) return new ElementsMissing(keys, timeoutMs, true, resolved, group);
   // Only clients with the same idle time find the same entries. No name of a group has this character.
   const claiming = new ElementsMissing(keys, timeoutMs, true, resolved, `${group}…${claimIdleMs}`);
-  const dueMs = options.earliestMs + claimIdleMs - context.store.nowMs;
+  const { nowMs, pipeline } = context.store;
+  const dueMs = claimIdleMs - pipeline.time.toDuration(nowMs - options.earliestMs);
   claiming.retryMs = Math.max(CLAIM_PAUSE_MS_MIN, Math.min(dueMs, CLAIM_PAUSE_MS_MAX));
   return claiming;
 };

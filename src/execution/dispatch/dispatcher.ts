@@ -349,7 +349,8 @@ export class Dispatcher {
     if (this.#topology?.isPlain === true && isShownBySender(client, spec)) return;
     // Shown when it began to wait.
     if (this.#server.blockedClients.isWaiting(client)) return;
-    feedMonitors(this.#server, { address: client.address, database }, request, this.#store.nowMs);
+    const nowMs = this.#store.pipeline.time.timestampAt(this.#store.nowMs);
+    feedMonitors(this.#server, { address: client.address, database }, request, nowMs);
   }
 
   /** Finds and checks the command. Returns undefined if it is refused; the error has then been replied. */

@@ -59,7 +59,8 @@ export class CallAccount {
 
   show(request: Request, address: string, database: number): void {
     if (this.#bytes > LINES_BYTES_MAX) return;
-    const line = monitorLine({ address, database }, request, this.#server.store.nowMs);
+    const { nowMs, pipeline } = this.#server.store;
+    const line = monitorLine({ address, database }, request, pipeline.time.timestampAt(nowMs));
     this.#add(line.length, () => sendToMonitors(this.#server, line));
   }
 

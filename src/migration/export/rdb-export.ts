@@ -257,7 +257,7 @@ class RdbExport {
       outlet: this.#outlet,
       dialect: this.#options.dialect,
       onFieldExpiry: (key, { bytes, from, to, expiry }) =>
-        this.#commands!.add(database, key, bytes.subarray(from, to), expiry),
+        this.#commands!.add(database, key, bytes.subarray(from, to), store.pipeline.time.exported(expiry)),
     });
   }
 
@@ -290,7 +290,7 @@ class RdbExport {
       throw new ExportError(
         `${describeKey(key, database)} has fields that expire, and the format of Redis 7.0 has no place for that. ${expiryAdvice}`,
       );
-    return facts;
+    return facts && { ...facts, expiry: store.pipeline.time.exported(facts.expiry) };
   }
 
   *#keySteps(values: ValueWriter, facts: ValueFacts): Steps {

@@ -207,6 +207,10 @@ class RdbLoad {
     return this.#plan.keepsExpired ? 0 : this.#store.nowMs;
   }
 
+  #expiryOf(systemMs: number): number {
+    return this.#store.pipeline.time.imported(systemMs);
+  }
+
   async #runUnit(action: () => void): Promise<void> {
     try {
       await this.#store.ownUnits.runPreparing(() => {
@@ -265,7 +269,7 @@ class RdbLoad {
     store.warmBatch(warmed);
     let written = 0;
     for (let index = first; index < first + warmed.count; index++) {
-      const expiry = expiries[index]!;
+      const expiry = this.#expiryOf(expiries[index]!);
       if (expiry !== 0 && expiry <= expiredMs) continue;
       store.select(bytes, starts[index]!, ends[index]!);
       store.strings.put(bytes, ends[index]!, starts[index + 1]!, expiry);
@@ -280,7 +284,7 @@ class RdbLoad {
     try {
       if (type === "time series") this.#requireSeries();
       if (database >= this.#databaseCount) this.#meetDatabase(database, key, type);
-      else if (expiresAtMs !== 0 && expiresAtMs <= this.#expiredMs) this.#report.expiredKeys++;
+      else if (expiresAtMs !== 0 && this.#expiryOf(expiresAtMs) <= this.#expiredMs) this.#report.expiredKeys++;
       else if (survey !== undefined) return await this.#surveyKey(item, survey);
       else return await (type === "string" ? this.#loadString(item) : this.#loadElements(item));
     } catch (thrown) {
@@ -356,7 +360,7 @@ class RdbLoad {
     await this.#runUnit(() => {
       takeLarge(store.account, store.work, text.length);
       this.#select(item);
-      store.strings.putPieces(pieces, item.expiresAtMs);
+      store.strings.putPieces(pieces, this.#expiryOf(item.expiresAtMs));
     });
     this.#report.keys++;
   }
@@ -379,7 +383,7 @@ class RdbLoad {
       await this.#runUnit(() => {
         this.#select(item);
         const value = this.#rdb.value() as CollectionValue;
-        counts = saveShortCollection(collections, value, item.expiresAtMs, this.#expiredMs);
+        counts = saveShortCollection(collections, value, this.#expiryOf(item.expiresAtMs), this.#expiredMs, this.#store.pipeline.time);
       });
     } catch (error) {
       if (error !== TOO_MANY_ELEMENTS) throw this.#rdb.explain(error);
@@ -399,7 +403,7 @@ class RdbLoad {
     await this.#runUnit(() => {
       this.#select(item);
       built = this.#store.jobs.run(plan, caller);
-      built.save(item.expiresAtMs);
+      built.save(this.#expiryOf(item.expiresAtMs));
     });
     return built!;
   }

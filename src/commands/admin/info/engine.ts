@@ -74,7 +74,7 @@ export function keyspaceFields({ store, scripts }: ServerContext): InfoField[] {
   const databases = scripts.long?.databasesBefore ?? store.databases.summarize(store.nowMs);
   return databases.map(({ database, keys, expiringKeys, averageLeftMs }) => [
     `db${database}`,
-    `keys=${keys},expires=${expiringKeys},avg_ttl=${averageLeftMs}`,
+    `keys=${keys},expires=${expiringKeys},avg_ttl=${store.pipeline.time.toDuration(averageLeftMs)}`,
   ]);
 }
 
