@@ -1,4 +1,6 @@
 /** The storage Workers of a process: as many as its cores, its memory and its files allow. */
+import { workerAddress } from "../../base/process/own-program.ts";
+import { fromSameSource } from "../../base/process/source-stamp.ts";
 import { availableParallelism } from "node:os";
 import type { Logger } from "../../base/logger.ts";
 import { coreLimit, thisMachine } from "../../config/memory-limit.ts";
@@ -30,11 +32,17 @@ export async function startStorageWorkers(
   const cores = Math.min(availableParallelism(), coreLimit(thisMachine()));
   const countFor = (bytes: number) => workerCount(cores, bytes, tableFiles);
   const mergeFiles = (countFor(Number.POSITIVE_INFINITY) - 1) * MERGE_FILES;
+  // The file of `npm run build` has its Workers inside.
+  const layers = Bun.isStandaloneExecutable ? [] : ["lsm", "base"];
+  const start = fromSameSource(
+    layers.map((layer) => Bun.fileURLToPath(workerAddress(layer))),
+    (bytes: number) => WorkerExecutor.start(bytes, MERGE_FILES),
+  );
   return new ExecutorPool({
     first: await WorkerExecutor.start(memoryBytes, tableFiles - mergeFiles),
     memoryBytes,
     countFor,
-    start: (bytes) => WorkerExecutor.start(bytes, MERGE_FILES),
+    start: await start,
     onStartFailed: (error) =>
       log.warn(
         { error },
