@@ -9,7 +9,6 @@
  * Reads are synchronous and see one version per turn.
  */
 
-import { joined } from "./manifest/level-pieces.ts";
 import { assert } from "../base/assert.ts";
 import type { CorruptionError } from "../base/errors.ts";
 import { SPACE_COUNT, STORED_SLOT_COUNT } from "../base/slots/database.ts";
@@ -24,6 +23,7 @@ import type { NameSearch, RecordIterator } from "./keys/iterator.ts";
 import type { KeyQuery, RecordView } from "./keys/order-key.ts";
 import type { LsmOptions } from "./lsm-options.ts";
 import { type ExpirySummary, summarizeExpiry } from "./manifest/expiry-summary.ts";
+import { joined } from "./manifest/level-pieces.ts";
 import { RangeDeletionSet } from "./manifest/range-deletion-set.ts";
 import { covers, deletionEdit, hidesAll, uncovered } from "./manifest/range-deletions.ts";
 import {

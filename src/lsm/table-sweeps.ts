@@ -1,9 +1,9 @@
 /** Has the Worker search the tables for keys to remove: expired ones (sweep-job.ts) and victims of eviction (victim-job.ts). */
 
-import { LevelSummary, levelSum, piecesOf } from "./manifest/level-pieces.ts";
 import { CorruptionError } from "../base/errors.ts";
 import type { FoundKeys } from "./keys/found-keys.ts";
 import type { LsmOptions } from "./lsm-options.ts";
+import { LevelSummary, levelSum, piecesOf } from "./manifest/level-pieces.ts";
 import { listsAround, type TableMeta } from "./manifest/version-edit.ts";
 import { tableIdOf } from "./table/table-writer.ts";
 import type { LsmTuning } from "./tuning.ts";
@@ -62,7 +62,10 @@ export class TableSweeps {
   async #search(search: VictimSearch): Promise<Victims> {
     const { executor, directory } = this.#options;
     const { levels: all, rangeDeletions } = this.#tables.state;
-    const levels = this.#damaged.size === 0 ? all : all.map((tables) => tables.filter(({ id }) => !this.#damaged.has(id)));
+    const levels =
+      this.#damaged.size === 0
+        ? all
+        : all.map((tables) => tables.filter(({ id }) => !this.#damaged.has(id)));
     const release = this.#tables.retainAll();
     try {
       return (await executor.run({ kind: "victims", directory, levels, rangeDeletions, search }))
@@ -85,7 +88,8 @@ export class TableSweeps {
 
   /** Returns more keys that have expired by `clockMs`; undefined if all have been reported. One call at a time. */
   next(clockMs: number): Promise<FoundKeys> | undefined {
-    const hasDue = (tables: readonly TableMeta[]) => this.#earliestMs.of(tables, this.#restartCount) <= clockMs;
+    const hasDue = (tables: readonly TableMeta[]) =>
+      this.#earliestMs.of(tables, this.#restartCount) <= clockMs;
     const due = this.#tables.state.levels
       .filter(hasDue)
       .flatMap(piecesOf)
@@ -113,9 +117,12 @@ export class TableSweeps {
   /** Blocks per entry with which the timetables of all tables fit their memory. */
   #groupBlocks(): number {
     const { blockBytes, tableMemoryBytes } = this.#tuning;
-    const tableBytes = this.#tables.state.levels.reduce((sum, level) => sum + this.#expiringBytes.of(level), 0);
+    const tableBytes = this.#tables.state.levels.reduce(
+      (sum, level) => sum + this.#expiringBytes.of(level),
+      0,
+    );
     const bytes = (tableBytes / blockBytes) * Float64Array.BYTES_PER_ELEMENT;
-    return Math.min(GROUP_BLOCKS_MAX, Math.ceil(bytes / (tableMemoryBytes * MEMORY_SHARE)));
+    return Math.min(GROUP_BLOCKS_MAX, Math.ceil(bytes / (tableMemoryBytes * MEMORY_SHARE)) || 1);
   }
 
   async #sweep(

@@ -44,6 +44,8 @@ export interface StoreOptions {
   readonly compression?: () => LsmTuning["compression"];
   /** Free disk space below which writes are refused. */
   readonly minFreeDiskBytes: () => number;
+  /** Disk space that the bytes of slow clients take for a while. */
+  readonly spilledBytes?: () => number;
   /** Returns the current settings. Without it, the disk is the only limit and no key is evicted. */
   readonly eviction?: () => EvictionSettings;
   /** Memory for requests and replies too large to be copied. */

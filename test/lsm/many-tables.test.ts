@@ -11,8 +11,8 @@ import { DEFAULT_TUNING } from "../../src/lsm/tuning.ts";
 import { InlineExecutor } from "../../src/lsm/worker/storage-executor.ts";
 import { SentLevels } from "../../src/lsm/worker/storage-message.ts";
 import { SimRandom } from "../sim/random.ts";
-import { MemoryFileSystem } from "../support/memory-file-system.ts";
 import { ArenaBuilder, queryOf } from "../support/arena.ts";
+import { MemoryFileSystem } from "../support/memory-file-system.ts";
 import { openLsm } from "./lsm-support.ts";
 import { flushDeletions, lookAtTables, openManyTables } from "./many-tables.ts";
 
@@ -27,7 +27,11 @@ function watch(tables) {
 
 test("a flush, a merge, a look and INFO read few of 2,000 tables on the event loop", async () => {
   const fileSystem = new MemoryFileSystem();
-  const [inner, sender, receiver] = [new InlineExecutor(fileSystem), new SentLevels(), new SentLevels()];
+  const [inner, sender, receiver] = [
+    new InlineExecutor(fileSystem),
+    new SentLevels(),
+    new SentLevels(),
+  ];
   const copied = (levels) => levels && receiver.unpack(structuredClone(sender.pack(levels)));
   const run = (job) => inner.run({ ...job, levels: copied(job.levels) });
   const executor = { run, close: () => inner.close() };
@@ -59,8 +63,14 @@ class TwoLevels {
   candidates = new Candidates({ ...this.facts, hiddenCondition: () => 0, deadCondition: () => 0 });
 
   constructor(length) {
-    this.apply(6, Array.from({ length }, (_, at) => this.newTable(at, at)));
-    this.apply(5, Array.from({ length: length / 5 }, (_, at) => this.newTable(5 * at, 5 * at + 4)));
+    this.apply(
+      6,
+      Array.from({ length }, (_, at) => this.newTable(at, at)),
+    );
+    this.apply(
+      5,
+      Array.from({ length: length / 5 }, (_, at) => this.newTable(5 * at, 5 * at + 4)),
+    );
   }
 
   newTable(minPosition, maxPosition) {
@@ -75,7 +85,10 @@ class TwoLevels {
     const added = tables.map((table) => ({ level, table }));
     this.state = applyEdit(this.state, { added, removed, nextTableId: this.nextTableId });
     const { levels } = this.state;
-    this.candidates.forget(levels, this.dead.update(levels, (table) => table.replaced));
+    this.candidates.forget(
+      levels,
+      this.dead.update(levels, (table) => table.replaced),
+    );
   }
 
   rewrite(level, { id, minPosition, maxPosition }) {
@@ -107,12 +120,15 @@ test("kept candidates and prices equal new ones after each edit", () => {
   const rig = new TwoLevels(2000);
   for (let round = 0; round < 60; round++) {
     const { upper, lower } = pick(rig.input);
-    if (round % 3 === 0) rig.rewrite(5, rig.random.pick([upper[0], rig.random.pick(rig.state.levels[5])]));
+    if (round % 3 === 0)
+      rig.rewrite(5, rig.random.pick([upper[0], rig.random.pick(rig.state.levels[5])]));
     else rig.rewrite(6, rig.random.pick(lower));
     const levels = rig.state.levels.map((tables) => [...tables]);
     const ids = new Set(levels[6].map(({ id }) => id));
     const replacedBytes = ({ replaced: [[id, bytes]] }) => (ids.has(id) ? bytes : 0);
-    expect(pick(rig.input)).toEqual(pick({ ...rig.input, levels, replacedBytes, replacedByEach: undefined }));
+    expect(pick(rig.input)).toEqual(
+      pick({ ...rig.input, levels, replacedBytes, replacedByEach: undefined }),
+    );
     expect(rig.candidates.withDead(rig.state.levels[6], 0.9)).toEqual(
       levels[6].filter((table) => rig.dead.of(table) >= 0.9 * table.bytes),
     );

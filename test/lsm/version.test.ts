@@ -99,6 +99,8 @@ test("a level of many pieces finds its tables after wide edits", () => {
       byPosition[at] = random.chance(share) ? rig.newTable(at, 0) : undefined;
     expect(rig.apply(byPosition.slice(start, end).filter(Boolean), removed)).toBeUndefined();
     expect(rig.level.tables).toEqual(byPosition.filter(Boolean));
-    expect(byPosition.map((_, at) => rig.level.tableAt(at)?.id)).toEqual(byPosition.map((table) => table?.id));
+    expect(byPosition.map((_, at) => rig.level.tableAt(at)?.id)).toEqual(
+      byPosition.map((table) => table?.id),
+    );
   }
 });

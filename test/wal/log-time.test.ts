@@ -30,6 +30,11 @@ test("time is the system's, and goes on at half speed while the log is ahead", (
   expect(pass(7_196_000)).toBe(3_618_500);
   expect(pass(15_000)).toBe(3_626_000);
   expect(wallMs).toBe(3_624_000);
+  expect([time.fromDuration(7), time.toDuration(7), time.timestampAt(7)]).toEqual([4, 14, 7]);
+  // Times within and after a lead of two seconds.
+  const stored = [-1, 0, 3_625_000, 3_627_000, 9_000_000];
+  expect(stored.map((ms) => time.exported(ms))).toEqual([-1, 0, 3_622_000, 3_626_000, 9_000_000]);
+  pass(3000);
   expect([time.fromDuration(7), time.toDuration(7), time.timestampAt(7)]).toEqual([7, 7, 7]);
   expect(pass(10_000)).toBe(wallMs);
 });

@@ -1,5 +1,11 @@
 import { describe, expect, test } from "bun:test";
-import { EPOCHS_FILE, EpochRuns, readEpochs, runsBefore } from "../../src/wal/epoch-runs.ts";
+import {
+  EPOCHS_FILE,
+  EpochRuns,
+  KEPT_RUNS,
+  readEpochs,
+  runsBefore,
+} from "../../src/wal/epoch-runs.ts";
 import { FRAME_HEADER_BYTES } from "../../src/wal/frame.ts";
 import { type AppendEffects, LOG_START, Log } from "../../src/wal/log.ts";
 import { BadFrameError } from "../../src/wal/received-frames.ts";
@@ -223,6 +229,25 @@ describe("the log's old files", () => {
       [starts[1]!, false],
       [starts.at(-2)!, true],
     ]);
+  });
+
+  test("only the newest epochs of deleted frames are kept", async () => {
+    const from = await flushed();
+    const { log, fileSystem } = from;
+    from.arenas = Number.POSITIVE_INFINITY;
+    for (let epoch = 10; epoch <= 6000; epoch++) {
+      from.begin(epoch);
+      if (epoch % 300 !== 0) continue;
+      await log.sync();
+      log.deleteBefore(log.active);
+    }
+    expect(readEpochs(fileSystem, "/wal").length).toBeWithin(KEPT_RUNS, KEPT_RUNS + 1000);
+    const runs = log.epochRuns.filter((run) => run.first <= log.firstIndex);
+    const { all } = runsBefore(fileSystem, "/wal", {
+      epoch: runs.at(-1)!.epoch,
+      index: log.firstIndex,
+    });
+    expect(all.slice(-KEPT_RUNS)).toEqual(runs.slice(-KEPT_RUNS));
   });
 
   test("epochs of deleted frames are known, before the frames go", async () => {

@@ -214,6 +214,7 @@ export class ClusteredNode implements RunningNode {
       store: {
         ...storeOptions(this.#parts),
         backup: archiver?.hold,
+        spilledBytes: () => this.#server?.context.spill?.diskBytes ?? 0,
         onCommitted: () => this.#server?.onCommitted(),
       },
       archive: archiver && this.#setBackup(archiver),

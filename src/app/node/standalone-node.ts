@@ -35,6 +35,7 @@ export async function startStandalone(
   const startMs = clock.monotonicMs();
   const { store, recovery } = await openStore({
     ...storeOptions(parts),
+    spilledBytes: () => server?.context.spill?.diskBytes ?? 0,
     random: random(STORE_RANDOM_BYTES),
     backup: archiver?.hold,
     onCommitted: () => server?.onCommitted(),

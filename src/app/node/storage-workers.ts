@@ -1,8 +1,9 @@
 /** The storage Workers of a process: as many as its cores, its memory and its files allow. */
-import { workerAddress } from "../../base/process/own-program.ts";
-import { fromSameSource } from "../../base/process/source-stamp.ts";
+
 import { availableParallelism } from "node:os";
 import type { Logger } from "../../base/logger.ts";
+import { workerAddress } from "../../base/process/own-program.ts";
+import { fromSameSource } from "../../base/process/source-stamp.ts";
 import { coreLimit, thisMachine } from "../../config/memory-limit.ts";
 import { ExecutorPool } from "../../lsm/worker/executor-pool.ts";
 import { WorkerExecutor } from "../../lsm/worker/storage-executor.ts";

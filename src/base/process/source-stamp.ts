@@ -5,7 +5,9 @@ import { readdir, stat } from "node:fs/promises";
 async function stampOf(folders: readonly string[]): Promise<string> {
   const stamps = folders.map(async (folder) => {
     const names = await readdir(folder, { recursive: true }).catch(() => []);
-    const files = await Promise.all(names.sort().map((name) => stat(`${folder}/${name}`).catch(() => undefined)));
+    const files = await Promise.all(
+      names.sort().map((name) => stat(`${folder}/${name}`).catch(() => undefined)),
+    );
     return files.map((file) => file?.isFile() && [file.ino, file.size, file.mtimeMs]);
   });
   return JSON.stringify(await Promise.all(stamps));

@@ -98,7 +98,9 @@ export class EpochTable {
 
   /** Whether epochAt() may answer 0 in place of the frame's epoch. */
   hasForgotten(index: number): boolean {
-    return this.#runs.length > KEPT_RUNS && this.#runs[0]!.epoch === 0 && index < this.#runs[1]!.first;
+    return (
+      this.#runs.length > KEPT_RUNS && this.#runs[0]!.epoch === 0 && index < this.#runs[1]!.first
+    );
   }
 
   /** Runs of the frames [first, last]; the first one starts at `first`. */

@@ -21,8 +21,9 @@
  * Invariants: I1 one node per epoch appends and seals. I2 an answer in epoch e leaves only while e is the persisted
  * promise. I8 what is acknowledged as durable is on stable storage. I9 a seal answer means that no grant is left.
  */
-import { recentRuns } from "../../wal/epoch-runs.ts";
+
 import { assert } from "../../base/assert.ts";
+import { recentRuns } from "../../wal/epoch-runs.ts";
 import type { Context } from "./context.ts";
 import { EpochTable } from "./epoch-table.ts";
 import type { Boot, PersistedPromise } from "./event.ts";

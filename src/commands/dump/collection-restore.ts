@@ -1,6 +1,5 @@
 /** Builds a list, set, hash or sorted set of any size from Redis's format, within a job. */
 
-import type { LogTime } from "../../wal/log-time.ts";
 import { missingCase } from "../../base/assert.ts";
 import { BAD_FORMAT, ensure } from "../../rdb/byte-reader.ts";
 import type { RdbValue } from "../../rdb/rdb-values.ts";
@@ -13,6 +12,7 @@ import {
 import { areFew } from "../../store/jobs/distinct-names.ts";
 import { JobElement } from "../../store/jobs/element.ts";
 import type { Job, Steps } from "../../store/jobs/job.ts";
+import type { Store } from "../../store/store.ts";
 import type { Collections } from "../../store/types/collections/collections.ts";
 import { PageContent } from "../../store/types/collections/page.ts";
 
@@ -37,7 +37,10 @@ export interface RestoredCollection extends BuiltCollection {
   readonly readCount: number;
 }
 
-function* elementsOf(value: CollectionValue, time: LogTime): Generator<JobElement> {
+function* elementsOf(
+  value: CollectionValue,
+  time: Store["pipeline"]["time"],
+): Generator<JobElement> {
   const element = new JobElement();
   if (value.type === "sorted set") {
     for (const { member, score } of value.elements) {
@@ -77,7 +80,7 @@ export function* buildCollection(
   job: Job,
   value: CollectionValue,
   expiryMs: number,
-  time: LogTime,
+  time: Store["pipeline"]["time"],
 ): Steps<RestoredCollection> {
   const builder =
     value.type === "list"
@@ -104,7 +107,7 @@ export function saveShortCollection(
   value: CollectionValue,
   expiry: number,
   expiryMs: number,
-  time: LogTime,
+  time: Store["pipeline"]["time"],
 ): Omit<RestoredCollection, "save"> {
   const read = { count: 0, byteLength: 0 };
   let count = 0;

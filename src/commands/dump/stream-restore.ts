@@ -1,12 +1,11 @@
 /** Builds a stream of any size from Redis's format (rdb/rdb-stream.ts), within a job. */
 
-import type { LogTime } from "../../wal/log-time.ts";
-import type { Store } from "../../store/store.ts";
 import { CommandError } from "../../base/reply-errors.ts";
 import { ensure } from "../../rdb/byte-reader.ts";
 import { bytesOfStrings, type StreamPart } from "../../rdb/rdb-stream.ts";
 import type { Job, Steps } from "../../store/jobs/job.ts";
 import { StagedParts } from "../../store/jobs/staged-parts.ts";
+import type { Store } from "../../store/store.ts";
 import type { EntryStrings } from "../../store/types/streams/entries.ts";
 import { deliveriesOf, entriesUpTo } from "../../store/types/streams/groups.ts";
 import { ID_BYTES, StreamId } from "../../store/types/streams/keys.ts";
@@ -67,7 +66,7 @@ function* batchesOf(job: Job, parts: Iterable<StreamPart>): Generator<Batch> {
 }
 
 /** May be called again after an interrupt. */
-function apply(stream: Stream, change: Change, time: LogTime): void {
+function apply(stream: Stream, change: Change, time: Store["pipeline"]["time"]): void {
   const { part } = change;
   if (part.kind === "entry") stream.entries.add(new StreamId(part.id), joined(part.strings), 0);
   else if (part.kind === "state") {
@@ -78,7 +77,11 @@ function apply(stream: Stream, change: Change, time: LogTime): void {
     applyToGroup(stream, change, time);
 }
 
-function applyToGroup({ group, root }: Stream, change: Change, time: LogTime): void {
+function applyToGroup(
+  { group, root }: Stream,
+  change: Change,
+  time: Store["pipeline"]["time"],
+): void {
   const { part } = change;
   const { name } = change.group!;
   group.find(name, 0, name.length);
@@ -94,7 +97,11 @@ function applyToGroup({ group, root }: Stream, change: Change, time: LogTime): v
     group.consumer.activeMs = time.imported(consumer.activeMs);
   }
   if (part.kind === "pending")
-    group.assign(new StreamId(part.id), time.imported(part.deliveredMs), deliveriesOf(part.deliveries));
+    group.assign(
+      new StreamId(part.id),
+      time.imported(part.deliveredMs),
+      deliveriesOf(part.deliveries),
+    );
   group.save();
 }
 

@@ -77,7 +77,8 @@ function collection(rdbType: number): ValueCodec<CollectionValue> {
     rdbType: () => rdbType,
     write: (values, facts) => values.elements(facts),
     doneCount: (values) => values.doneCount,
-    build: ({ store, job, expiryMs }, value) => buildCollection(job, value, expiryMs, store.pipeline.time),
+    build: ({ store, job, expiryMs }, value) =>
+      buildCollection(job, value, expiryMs, store.pipeline.time),
     *restore({ store, job, expiryMs }, value, payload) {
       yield* job.reserve(MEMORY_FACTOR * payload.byteLength);
       const built = yield* buildCollection(job, value, expiryMs, store.pipeline.time);

@@ -67,7 +67,8 @@ function progressOf({ server }: CommandContext, group: ConsumerGroup): Fields {
 function consumers(context: CommandContext): void {
   const { consumer, consumerCount } = subcommandGroup(existingStream(context), context.request);
   const { nowMs, pipeline } = context.store;
-  const since = (ms: number) => (ms === NEVER ? NEVER : pipeline.time.toDuration(Math.max(0, nowMs - ms)));
+  const since = (ms: number) =>
+    ms === NEVER ? NEVER : pipeline.time.toDuration(Math.max(0, nowMs - ms));
   replyEach(context, consumer, consumerCount, () => ({
     pending: consumer.pendingCount,
     idle: since(consumer.seenMs),

@@ -82,8 +82,13 @@ const xack = (context: CommandContext): void => {
 };
 
 /** A released entry has been idle for ever. */
-const idleMsOf = ({ isReleased, deliveredMs }: PendingEntry, store: CommandContext["store"]): number =>
-  isReleased ? Number.POSITIVE_INFINITY : store.pipeline.time.toDuration(Math.max(0, store.nowMs - deliveredMs));
+const idleMsOf = (
+  { isReleased, deliveredMs }: PendingEntry,
+  store: CommandContext["store"],
+): number =>
+  isReleased
+    ? Number.POSITIVE_INFINITY
+    : store.pipeline.time.toDuration(Math.max(0, store.nowMs - deliveredMs));
 
 /** Reads the value of RETRYCOUNT. Returns undefined if it is negative. */
 const retryCountArgument = (
@@ -315,8 +320,10 @@ const claimOptions = (
   for (let index = first; index < request.count; index++) {
     if (isWord(request, index, "force")) claims.isForced = true;
     else if (isWord(request, index, "justid")) claims.isJustId = true;
-    else if (isOption(request, index, "idle")) claims.deliveredMs = nowMs - store.pipeline.time.fromDuration(value(++index, "IDLE"));
-    else if (isOption(request, index, "time")) claims.deliveredMs = store.pipeline.time.imported(value(++index, "TIME"));
+    else if (isOption(request, index, "idle"))
+      claims.deliveredMs = nowMs - store.pipeline.time.fromDuration(value(++index, "IDLE"));
+    else if (isOption(request, index, "time"))
+      claims.deliveredMs = store.pipeline.time.imported(value(++index, "TIME"));
     else if (isOption(request, index, "retrycount"))
       claims.deliveries = retryCountArgument(request, ++index, invalid("RETRYCOUNT"));
     else if (isOption(request, index, "lastid")) idArgument(request, ++index, lastId);

@@ -284,13 +284,22 @@ const claim = (context: CommandContext, stream: Stream): number => {
     if (!entries.find(id)) return false;
     if (count === 0) enterConsumer(context, options.groupAt + 1);
     pending.find(id);
-    replyClaimed(reply, entries, store.pipeline.time.toDuration(nowMs - pending.deliveredMs), pending.deliveries);
+    replyClaimed(
+      reply,
+      entries,
+      store.pipeline.time.toDuration(nowMs - pending.deliveredMs),
+      pending.deliveries,
+    );
     group.assign(id, nowMs, oneMoreDelivery(pending.deliveries));
     group.consumer.activeMs = nowMs;
     count++;
     return true;
   };
-  idleEntries.claim(group, nowMs, store.pipeline.time.fromDuration(options.claimIdleMs), { name, take, hasEnough });
+  idleEntries.claim(group, nowMs, store.pipeline.time.fromDuration(options.claimIdleMs), {
+    name,
+    take,
+    hasEnough,
+  });
   options.earliestMs = Math.min(options.earliestMs, idleEntries.earliestMs);
   return count;
 };

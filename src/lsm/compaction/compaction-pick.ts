@@ -1,6 +1,7 @@
 /** What the pickers of compactions are given, and what they return. */
-import type { Candidates } from "./candidates.ts";
+
 import type { TableMeta } from "../manifest/version-edit.ts";
+import type { Candidates } from "./candidates.ts";
 
 export type PickReason =
   | "level0"

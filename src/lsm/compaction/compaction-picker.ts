@@ -210,9 +210,10 @@ function pickCheapest(
 function pickGarbage(input: PickerInput, base: number): CompactionPick | undefined {
   const { levels } = input;
   const last = lastLevel(levels);
+  const candidatesOf = (level: number) =>
+    input.candidates?.withGarbage(levels[level]!, level === last) ?? levels[level]!;
   for (let level = 0; level < LEVEL_COUNT; level++) {
-    const tables = levels[level]!;
-    for (const table of input.candidates?.withGarbage(tables, level === last) ?? tables) {
+    for (const table of candidatesOf(level)) {
       const hidden = input.hiddenRecords(table);
       const isHidden =
         hidden > 0 && (input.areDeletionsResting || hidden >= table.recordCount * HIDDEN_SHARE);

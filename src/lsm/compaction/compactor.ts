@@ -5,12 +5,11 @@
  * executor can advance, if the disk has ample room for all their jobs.
  */
 
-import { levelSelection } from "../manifest/level-pieces.ts";
-import { Candidates } from "./candidates.ts";
 import { assert } from "../../base/assert.ts";
 import { CorruptionError } from "../../base/errors.ts";
 import { STORED_SLOT_COUNT } from "../../base/slots/database.ts";
 import { slotOfPosition } from "../keys/order-key.ts";
+import { levelSelection } from "../manifest/level-pieces.ts";
 import type { RangeDeletionSet } from "../manifest/range-deletion-set.ts";
 import { cleanAfterMerge, mayHide } from "../manifest/range-deletions.ts";
 import {
@@ -32,6 +31,7 @@ import { totalPlainBytes } from "../versions/plain-bytes.ts";
 import type { TableStore } from "../versions/table-store.ts";
 import { DiskRoom, type DiskRoomOptions, runIfRoom } from "../worker/disk-room.ts";
 import type { StorageResult } from "../worker/storage-job.ts";
+import { Candidates } from "./candidates.ts";
 import { type CompactionPick, inputsOf, type PickerInput, type Space } from "./compaction-pick.ts";
 import {
   cutsOf,
@@ -405,7 +405,7 @@ export class Compactor {
   async #removeAllDead(): Promise<void> {
     await this.#options.tables.apply(() => {
       const removed = this.#options.tables.version.levels
-.flatMap((level) => level.withFarParts)
+        .flatMap((level) => level.withFarParts)
         .filter((table) => this.#isAllDead(table))
         .map(({ id }) => id);
       return removed.length === 0 ? undefined : { added: [], removed };
@@ -474,7 +474,8 @@ export class Compactor {
       deadBytes: (table) => this.#deadBytes(table),
       replacedBytes: (table) => this.#dead.replacedBy(table) * expansion,
       candidates: this.#candidates,
-      replacedByEach: (level) => this.#candidates.replacedByEach(level).map((bytes) => bytes * expansion),
+      replacedByEach: (level) =>
+        this.#candidates.replacedByEach(level).map((bytes) => bytes * expansion),
       // A merge of everything frees the rest, too.
       space: this.#goesOn !== undefined && this.#space === "resting" ? "busy" : this.#space,
       isBlocked: (table) => this.#options.corruption.isBlocked(table.id),
@@ -509,7 +510,9 @@ export class Compactor {
           // Older records may still come from memory until then.
           deletion.sequence < state.flushedSequence &&
           state.levels.every((tables) =>
-            this.#candidates.withGarbage(tables, false).every((table) => this.#hiddenRecords(table, [deletion]) === 0),
+            this.#candidates
+              .withGarbage(tables, false)
+              .every((table) => this.#hiddenRecords(table, [deletion]) === 0),
           ),
       )
       .map((deletion) => deletion.sequence);

@@ -119,7 +119,8 @@ export class DeadBytes {
     const ids = [goneId, ...(this.#summedBy.get(goneId) ?? [])];
     for (const id of ids) this.#sums.delete(id);
     this.#summedBy.delete(goneId);
-    for (const [older] of this.#replaced.get(goneId) ?? []) this.#summedBy.get(older)?.delete(goneId);
+    for (const [older] of this.#replaced.get(goneId) ?? [])
+      this.#summedBy.get(older)?.delete(goneId);
     return ids;
   }
 

@@ -19,7 +19,9 @@ export class FullCompaction {
   readonly #totalBytes: number;
   readonly #endSequence: number;
   readonly #left = levelSelection((table: TableMeta) => this.#awaited.has(table));
-  readonly #leftBytes = levelSum((table: TableMeta) => (this.#awaited.has(table) ? table.bytes : 0));
+  readonly #leftBytes = levelSum((table: TableMeta) =>
+    this.#awaited.has(table) ? table.bytes : 0,
+  );
   #share = 0;
 
   /** `endSequence`: the first one that `tables` do not hold. */
@@ -59,9 +61,7 @@ export class FullCompaction {
       if (job !== undefined) yield job;
       if (!isAlone) return;
     }
-    const table = this.#left.of(input.levels[LAST_LEVEL]!).find(
-      (each) => !input.isBlocked(each),
-    );
+    const table = this.#left.of(input.levels[LAST_LEVEL]!).find((each) => !input.isBlocked(each));
     if (table !== undefined) yield rewrite(LAST_LEVEL, table, "whole");
   }
 }

@@ -1,6 +1,12 @@
 /** Measures of the levels: their aims, the depth of level 0, and the work that merges have before them. Pure functions. */
 import { joined, levelSum, piecesOf } from "../manifest/level-pieces.ts";
-import { firstPieceFrom, firstTableFrom, LEVEL_COUNT, spanOf, type TableMeta } from "../manifest/version-edit.ts";
+import {
+  firstPieceFrom,
+  firstTableFrom,
+  LEVEL_COUNT,
+  spanOf,
+  type TableMeta,
+} from "../manifest/version-edit.ts";
 import { plainBytes, totalPlainBytes } from "../versions/plain-bytes.ts";
 import type { PickerTuning } from "./compaction-pick.ts";
 

@@ -40,7 +40,8 @@ export function levelOfPieces<T>(lists: List<List<T>>): List<T> {
   for (const list of lists) {
     if (list.length === 0) continue;
     if (list.length > PIECE_TABLES_MAX) pieces.push(...divide(list));
-    else if (list.length + (pieces.at(-1)?.length ?? Infinity) > PIECE_TABLES_MAX) pieces.push(list);
+    else if (list.length + (pieces.at(-1)?.length ?? Infinity) > PIECE_TABLES_MAX)
+      pieces.push(list);
     else pieces.push(pieces.pop()!.concat(list));
   }
   const level = joined(pieces);

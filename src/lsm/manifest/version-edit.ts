@@ -11,11 +11,11 @@
  * - range deletions are committed ones only, ascending by sequence.
  */
 
-import { cached, joined, levelOfPieces, piecesOf } from "./level-pieces.ts";
 import { z } from "zod";
 import { STORED_SLOT_COUNT } from "../../base/slots/database.ts";
 import { SLOT_COUNT } from "../../base/slots/slot.ts";
 import { positionOf, SLOT_POSITIONS } from "../keys/order-key.ts";
+import { cached, joined, levelOfPieces, piecesOf } from "./level-pieces.ts";
 
 export const LEVEL_COUNT = 7;
 /** Quantiles of the expiry times of a table: entry i is the time at which (i + 1) / 16 of them have passed. */
@@ -143,6 +143,23 @@ type Pieces = readonly (readonly TableMeta[])[];
 const idsOfPieces = new WeakMap<readonly TableMeta[], Set<number>>();
 const idsOf = (tables: readonly TableMeta[]) => new Set(tables.map(({ id }) => id));
 
+/** Returns the pieces of each level that has a named table. Only the pieces with such a table are filtered. */
+function filterLevels(
+  levels: VersionState["levels"],
+  named: ReadonlySet<number>,
+  isKept: (table: TableMeta) => boolean,
+): Map<number, Pieces> {
+  const changed = new Map<number, Pieces>();
+  for (const [level, pieces] of levels.map(piecesOf).entries()) {
+    const filtered = pieces.map((piece) =>
+      named.isDisjointFrom(cached(idsOfPieces, piece, idsOf)) ? piece : piece.filter(isKept),
+    );
+    const kept = filtered.filter(({ length }) => length > 0);
+    if (pieces.some((piece, at) => piece !== filtered[at])) changed.set(level, kept);
+  }
+  return changed;
+}
+
 /** The state after `edit`, or why the edit does not fit the state. A list that the edit leaves alone stays the same array. */
 export function applyEdit(state: VersionState, edit: VersionEdit): VersionState | string {
   const removed = new Set(edit.removed);
@@ -153,15 +170,7 @@ export function applyEdit(state: VersionState, edit: VersionEdit): VersionState 
     if (!removed.delete(id)) ids.add(id);
     return ids.has(id);
   };
-  /** The pieces of the levels that change. */
-  const changed = new Map<number, Pieces>();
-  for (const [level, tables] of state.levels.entries()) {
-    const sizeBefore = removed.size;
-    const kept = piecesOf(tables).map((piece) =>
-      named.isDisjointFrom(cached(idsOfPieces, piece, idsOf)) ? piece : piece.filter(isKept),
-    );
-    if (removed.size < sizeBefore) changed.set(level, kept.filter(({ length }) => length > 0));
-  }
+  const changed = filterLevels(state.levels, named, isKept);
   if (removed.size !== 0) return `removes table ${[...removed][0]}, which is not there`;
   for (const { table } of edit.added) {
     if (ids.has(table.id)) return `adds table ${table.id} twice`;
@@ -171,7 +180,10 @@ export function applyEdit(state: VersionState, edit: VersionEdit): VersionState 
     const added = entries.map(({ table }) => table);
     const tables =
       added.map(describeProblem).find((problem) => problem !== undefined) ??
-      (level === 0 ? addToLevel0 : addToRun)(changed.get(level) ?? piecesOf(state.levels[level]!), added);
+      (level === 0 ? addToLevel0 : addToRun)(
+        changed.get(level) ?? piecesOf(state.levels[level]!),
+        added,
+      );
     if (typeof tables === "string") return `level ${level}: ${tables}`;
     changed.set(level, tables);
   }
@@ -213,7 +225,9 @@ function addToRun(run: Pieces, added: readonly TableMeta[]): Pieces | string {
   const { minPosition, maxPosition } = spanOf(added);
   const start = firstPieceFrom(run, minPosition);
   const end = firstPieceFrom(run, maxPosition) + 1;
-  const part = joined([...run.slice(start, end), added]).sort((a, b) => a.minPosition - b.minPosition);
+  const part = joined([...run.slice(start, end), added]).sort(
+    (a, b) => a.minPosition - b.minPosition,
+  );
   const at = part.findIndex((table, index) => index > 0 && overlaps(part[index - 1]!, table));
   if (at > 0) return `tables ${part[at - 1]!.id} and ${part[at]!.id} overlap`;
   return run.toSpliced(start, end - start, part);

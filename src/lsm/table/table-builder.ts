@@ -5,7 +5,6 @@
  * to the file as the write buffer fills; nothing of the table is valid before finish() has returned.
  */
 
-import { mayBeUnswept } from "../../base/record/unswept-roots.ts";
 import { assert } from "../../base/assert.ts";
 import { copyBytes, copyFewBytes, copyOf, equalBytes } from "../../base/bytes/bytes.ts";
 import type { File } from "../../base/disk/file-system.ts";
@@ -14,6 +13,7 @@ import { Uint32List } from "../../base/memory/uint32-list.ts";
 import { NAMES_FORMAT } from "../../base/record/formats.ts";
 import { partNumberOf, STRING_CHUNKS_MAX } from "../../base/record/part-groups.ts";
 import { CHUNK_SUB_KEY_BYTES, RecordType } from "../../base/record/record.ts";
+import { mayBeUnswept } from "../../base/record/unswept-roots.ts";
 import {
   compareRecords,
   copyView,
@@ -150,7 +150,8 @@ export class TableBuilder {
       this.#fingerprintHashes.push(record.hash);
       this.#names?.add(record, position, this.#bodyBytes);
       if (record.type === RecordType.PAGED) this.#hasPages = true;
-      if (mayBeUnswept(record.type, record.bytes, record.valueStart)) this.#unsweptBlocks.add(this.#firstFingerprints.length - 1);
+      if (mayBeUnswept(record.type, record.bytes, record.valueStart))
+        this.#unsweptBlocks.add(this.#firstFingerprints.length - 1);
     } else this.#notePart(record, bytes);
     this.#bodyBytes += bytes;
     this.#statistics.add(record, position);

@@ -249,7 +249,10 @@ export class TableStore {
     await this.diskCalls.background.watch(this.#manifest.append(edit, state));
     const handles = this.#handles;
     const unused = edit.removed.filter((id) => !added.has(id)).map((id) => handles.get(id)!);
-    this.#updateHolds([...added.keys()].filter((id) => !handles.has(id)), unused);
+    this.#updateHolds(
+      [...added.keys()].filter((id) => !handles.has(id)),
+      unused,
+    );
     for (const id of edit.removed) handles.delete(id);
     for (const [id, handle] of added) handles.set(id, handle);
     this.#version = new Version(state, handles, before);

@@ -237,7 +237,10 @@ export class CountResolver {
     const { type, keyStart, keyEnd, valueStart, valueEnd } = this.#found;
     const { dataBytes, keyBytes, valueBytes } = run.reader.properties;
     const share = (keyEnd - keyStart + valueEnd - valueStart) / (keyBytes + valueBytes);
-    return { state: isLiveType(type) ? KeyState.LIVE : KeyState.DEAD, bytes: partBytes + share * dataBytes };
+    return {
+      state: isLiveType(type) ? KeyState.LIVE : KeyState.DEAD,
+      bytes: partBytes + share * dataBytes,
+    };
   }
 
   /** Whether the table's record of the key that was asked for is such a one. */

@@ -11,7 +11,12 @@ import { pagesOf } from "../../base/memory/memory-pages.ts";
 import { workerAddress } from "../../base/process/own-program.ts";
 import { JobRunner } from "./job-runner.ts";
 import type { StorageJob, StorageResult } from "./storage-job.ts";
-import { reviveError, SentLevels, type WorkerRequest, type WorkerResponse } from "./storage-message.ts";
+import {
+  reviveError,
+  SentLevels,
+  type WorkerRequest,
+  type WorkerResponse,
+} from "./storage-message.ts";
 
 export interface StorageExecutor {
   /** Merges that can advance at the same time; one if absent. */
@@ -107,7 +112,12 @@ export class WorkerExecutor implements StorageExecutor {
     const { promise, resolve, reject } = Promise.withResolvers<StorageResult>();
     this.#waiters.set(id, { resolve, reject });
     if ("levels" in job)
-      this.#send({ kind: "job", id, job: { ...job, levels: [] }, levels: this.#sent.pack(job.levels) });
+      this.#send({
+        kind: "job",
+        id,
+        job: { ...job, levels: [] },
+        levels: this.#sent.pack(job.levels),
+      });
     else this.#send({ kind: "job", id, job });
     return promise;
   }

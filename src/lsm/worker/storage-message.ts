@@ -2,17 +2,22 @@
  * What the event loop and the storage Worker say to each other, and errors in a form that postMessage keeps.
  */
 
-import type { TableMeta, VersionState } from "../manifest/version-edit.ts";
-import { joined, piecesOf } from "../manifest/level-pieces.ts";
 import { AssertionError } from "../../base/assert.ts";
 import { CorruptionError, DiskError, DiskFullError } from "../../base/errors.ts";
 import type { PageRange } from "../../base/memory/memory-pages.ts";
+import { joined, piecesOf } from "../manifest/level-pieces.ts";
+import type { TableMeta, VersionState } from "../manifest/version-edit.ts";
 import type { PlainError, StorageJob, StorageResult } from "./storage-job.ts";
 
 export type WorkerRequest =
   /** Memory for the whole process, and files of tables for this thread. */
   | { readonly kind: "budget"; readonly memoryBytes: number; readonly openTablesMax: number }
-  | { readonly kind: "job"; readonly id: number; readonly job: StorageJob; readonly levels?: PackedLevels }
+  | {
+      readonly kind: "job";
+      readonly id: number;
+      readonly job: StorageJob;
+      readonly levels?: PackedLevels;
+    }
   | { readonly kind: "touch"; readonly pages: PageRange }
   | { readonly kind: "close" };
 

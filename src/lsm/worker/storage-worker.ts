@@ -12,7 +12,12 @@ import { touchPages } from "../../base/memory/memory-pages.ts";
 import { SystemProcessMemory } from "../../base/memory/process-memory.ts";
 import { CoreYield } from "../../base/process/core-yield.ts";
 import { JobRunner } from "./job-runner.ts";
-import { plainError, SentLevels, type WorkerRequest, type WorkerResponse } from "./storage-message.ts";
+import {
+  plainError,
+  SentLevels,
+  type WorkerRequest,
+  type WorkerResponse,
+} from "./storage-message.ts";
 
 declare const self: Worker;
 
@@ -99,10 +104,13 @@ self.onmessage = (event: MessageEvent<WorkerRequest>) => {
     closing = true;
   } else {
     const { id, job, levels } = request;
-    runner.add({ ...job, ...(levels && { levels: sent.unpack(levels) }) }, {
-      resolve: (result) => send({ kind: "done", id, result }),
-      reject: (error) => send({ kind: "failed", id, error: plainError(error) }),
-    });
+    runner.add(
+      { ...job, ...(levels && { levels: sent.unpack(levels) }) },
+      {
+        resolve: (result) => send({ kind: "done", id, result }),
+        reject: (error) => send({ kind: "failed", id, error: plainError(error) }),
+      },
+    );
   }
   wake();
 };

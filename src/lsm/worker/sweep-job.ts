@@ -8,9 +8,9 @@
  * A new timetable also reports the roots that may be unswept. Only their blocks are read for that.
  */
 
-import { mayBeUnswept } from "../../base/record/unswept-roots.ts";
 import { CorruptionError } from "../../base/errors.ts";
 import { dueMsOf } from "../../base/record/record.ts";
+import { mayBeUnswept } from "../../base/record/unswept-roots.ts";
 import { KeyCollector } from "../keys/found-keys.ts";
 import { isLiveType } from "../keys/order-key.ts";
 import type { TableIterator } from "../table/table-iterator.ts";
@@ -76,11 +76,16 @@ class Sweep {
     const firstMs = minExpiryMs ?? (table.expiringCount > 0 ? UNREAD : NEVER);
     const isNew = isFirst || !timetables.has(table.id);
     if (isNew)
-      timetables.set(table.id, new Float64Array(Math.ceil(blockCount / this.#job.groupBlocks)).fill(firstMs));
+      timetables.set(
+        table.id,
+        new Float64Array(Math.ceil(blockCount / this.#job.groupBlocks)).fill(firstMs),
+      );
     const timetable = timetables.get(table.id)!;
     const groupBlocks = Math.ceil(blockCount / timetable.length);
-    if (isNew) for (const block of unsweptBlocks) timetable[Math.floor(block / groupBlocks)] = UNREAD;
-    const readAheadBytes = firstMs <= clockMs && timetable.at(-1)! <= firstMs ? READ_AHEAD_BYTES : 0;
+    if (isNew)
+      for (const block of unsweptBlocks) timetable[Math.floor(block / groupBlocks)] = UNREAD;
+    const readAheadBytes =
+      firstMs <= clockMs && timetable.at(-1)! <= firstMs ? READ_AHEAD_BYTES : 0;
     const records = reader.iterator({ readAheadBytes, useCache: false });
     let dueMs = NEVER;
     for (let group = 0; group < timetable.length; group++) {
@@ -103,7 +108,8 @@ class Sweep {
     let dueMs = NEVER;
     try {
       records.eachInBlock(block, (record) => {
-        if (fromMs === UNREAD && mayBeUnswept(record.type, record.bytes, record.valueStart)) this.keys.add(record);
+        if (fromMs === UNREAD && mayBeUnswept(record.type, record.bytes, record.valueStart))
+          this.keys.add(record);
         const expiry = dueMsOf(record.expiry, record.type, record.bytes, record.valueStart);
         if (expiry < fromMs || !isLiveType(record.type)) return;
         if (expiry <= this.#job.clockMs) this.keys.add(record);

@@ -257,7 +257,12 @@ class RdbExport {
       outlet: this.#outlet,
       dialect: this.#options.dialect,
       onFieldExpiry: (key, { bytes, from, to, expiry }) =>
-        this.#commands!.add(database, key, bytes.subarray(from, to), store.pipeline.time.exported(expiry)),
+        this.#commands!.add(
+          database,
+          key,
+          bytes.subarray(from, to),
+          store.pipeline.time.exported(expiry),
+        ),
     });
   }
 

@@ -284,7 +284,8 @@ class RdbLoad {
     try {
       if (type === "time series") this.#requireSeries();
       if (database >= this.#databaseCount) this.#meetDatabase(database, key, type);
-      else if (expiresAtMs !== 0 && this.#expiryOf(expiresAtMs) <= this.#expiredMs) this.#report.expiredKeys++;
+      else if (expiresAtMs !== 0 && this.#expiryOf(expiresAtMs) <= this.#expiredMs)
+        this.#report.expiredKeys++;
       else if (survey !== undefined) return await this.#surveyKey(item, survey);
       else return await (type === "string" ? this.#loadString(item) : this.#loadElements(item));
     } catch (thrown) {
@@ -383,7 +384,13 @@ class RdbLoad {
       await this.#runUnit(() => {
         this.#select(item);
         const value = this.#rdb.value() as CollectionValue;
-        counts = saveShortCollection(collections, value, this.#expiryOf(item.expiresAtMs), this.#expiredMs, this.#store.pipeline.time);
+        counts = saveShortCollection(
+          collections,
+          value,
+          this.#expiryOf(item.expiresAtMs),
+          this.#expiredMs,
+          this.#store.pipeline.time,
+        );
       });
     } catch (error) {
       if (error !== TOO_MANY_ELEMENTS) throw this.#rdb.explain(error);

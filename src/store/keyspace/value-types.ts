@@ -1,8 +1,8 @@
 /** The types of values, one row each. commands/dump/value-codecs.ts has their rows for DUMP, RESTORE, imports and exports. */
 
-import { mayBeUnswept } from "../../base/record/unswept-roots.ts";
 import { BLOOM_TYPE, type DataType, JSON_TYPE, SERIES_TYPE } from "../../base/record/data-types.ts";
 import { RecordType } from "../../base/record/record.ts";
+import { mayBeUnswept } from "../../base/record/unswept-roots.ts";
 import { exactlyIntegerAt } from "../../base/text/integer.ts";
 import type { RecordView } from "../../lsm/keys/order-key.ts";
 import type { BloomFilter } from "../types/bloom/bloom-filter.ts";
@@ -144,5 +144,6 @@ export function dataTypeOf(content: number): DataType | undefined {
 /** Continues the sweep of a key that has just been found, if it may have work left. */
 export function resumeSweep(value: FoundValue): void {
   const { found } = value;
-  if (mayBeUnswept(found.type, found.bytes, found.valueStart)) valueTypeOf(contentOf(found)).sweep?.(value);
+  if (mayBeUnswept(found.type, found.bytes, found.valueStart))
+    valueTypeOf(contentOf(found)).sweep?.(value);
 }

@@ -1,6 +1,5 @@
 /** Indexes and counts the records of whole frames: at recovery, and in a replica. */
 
-import { UnsweptKeys } from "./unswept-keys.ts";
 import { assert } from "../../base/assert.ts";
 import type { HashSeed } from "../../base/record/order-hash.ts";
 import {
@@ -35,6 +34,7 @@ import { OrphanedChunks } from "./orphaned-chunks.ts";
 import { PatchReplay, type PatchReplayParts, type RecordRun } from "./patch-replay.ts";
 import { applyRangeDeletion } from "./range-deletion.ts";
 import { decodeSlotMoves, type SlotMoves } from "./slot-moves.ts";
+import { UnsweptKeys } from "./unswept-keys.ts";
 
 /** Records that are indexed in one step: some milliseconds. */
 export const SLICE_RECORDS = 16_384;

@@ -14,6 +14,9 @@
  * may come before a healthy replica or repository has got them.
  *
  * A file that several hold counts for the last of them.
+ *
+ * Spill files are no holder, since they cannot give way: see Eviction.configure(). Nor is a staged copy: only a replica has one,
+ * which evicts no key, and it goes when the node has caught up.
  */
 import type { LogKeeper } from "../../wal/log-files.ts";
 import type { TableHold } from "../store-options.ts";

@@ -148,9 +148,14 @@ export class Eviction {
     // The files of a flush or merge that runs take room for a moment. Keys must not go for that.
     const { lsm, segments } = this.#parts;
     const isWriting = segments.isFlushing || lsm.info.isCompacting;
+    // Nor for spill files. They cannot give way, so they count as free only while as much is really free.
+    const spilledBytes = Math.min(
+      this.#parts.options.spilledBytes?.() ?? 0,
+      Math.max(0, roomBytes),
+    );
     const diskBytes = Math.max(
       1,
-      this.dataBytes + roomBytes,
+      this.dataBytes + roomBytes + spilledBytes,
       isWriting ? this.#diskBytes * DISK_KEPT : 0,
     );
     this.#diskBytes = diskBytes;

@@ -1,7 +1,7 @@
 /** Removes expired keys that no client reads. A round takes all keys that had expired at its start, of memory or of the tables. */
 
-import { resumeSweep } from "../keyspace/value-types.ts";
 import { WorkGroup } from "../../base/scheduler.ts";
+import { resumeSweep } from "../keyspace/value-types.ts";
 import type { StoreParts } from "../store-parts.ts";
 import { ExpirySweep } from "./expiry-sweep.ts";
 import type { KeyRemover, RemovingStore } from "./key-remover.ts";
@@ -21,8 +21,7 @@ export class ExpiryRounds {
   readonly #lookUp = (): void => {
     if (!this.#store.findAny()) return;
     resumeSweep(this.#store);
-    if (this.#store.collections.removeExpiredFields())
-      this.#hasLeftFields = true;
+    if (this.#store.collections.removeExpiredFields()) this.#hasLeftFields = true;
   };
 
   constructor(parts: StoreParts, store: RemovingStore, remover: KeyRemover) {

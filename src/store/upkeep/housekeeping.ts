@@ -12,10 +12,10 @@
  * frame with the time now and then while keys are going to expire.
  */
 
-import { resumeSweep } from "../keyspace/value-types.ts";
 import type { Timer } from "../../base/clock.ts";
 import { CorruptionError, DiskError } from "../../base/errors.ts";
 import { WorkGroup } from "../../base/scheduler.ts";
+import { resumeSweep } from "../keyspace/value-types.ts";
 import type { StoreParts } from "../store-parts.ts";
 import type { Values } from "../types/strings/values.ts";
 import { SUSPENDED } from "../units/interrupt.ts";
@@ -179,7 +179,9 @@ export class Housekeeping {
   }
 
   #putOff(retry: (() => void) | undefined): void {
-    if (retry !== undefined && this.#retries.length < RETRIES_MAX) this.#retries.push(retry);
+    // A replica leaves the work to its writer.
+    if (retry === undefined || this.#store.replica !== undefined) return;
+    if (this.#retries.length < RETRIES_MAX) this.#retries.push(retry);
   }
 
   /** Whether there are records that expire after `clockMs`. */
@@ -279,7 +281,8 @@ export class Housekeeping {
    * If the key may not be written now, `retry` is called in a later second.
    */
   runAside(space: number, key: Buffer, action: () => void, retry?: () => void): Promise<void> {
-    const run = () => (this.mayWrite ? this.#runOn(space, key, action, retry) : this.#putOff(retry));
+    const run = () =>
+      this.mayWrite ? this.#runOn(space, key, action, retry) : this.#putOff(retry);
     // The caller may be in the middle of a batch.
     const done = this.#store
       .nextTurn(WorkGroup.UPKEEP)

@@ -1,12 +1,12 @@
 /** Runs units for keys that the store has found itself, expired or to be evicted: many keys a unit, some units a turn. */
 
-import type { FoundValue } from "../keyspace/value-types.ts";
 import { latin1Of } from "../../base/bytes/bytes.ts";
 import { CorruptionError } from "../../base/errors.ts";
 import { Refusal } from "../../base/reply-errors.ts";
 import { WorkGroup } from "../../base/scheduler.ts";
 import { qualifiedKey, spaceOfSlot } from "../../base/slots/database.ts";
 import type { FoundKeys } from "../../lsm/keys/found-keys.ts";
+import type { FoundValue } from "../keyspace/value-types.ts";
 import type { StoreParts } from "../store-parts.ts";
 import { type Boundary, endsProcess } from "../units/boundary.ts";
 import { SUSPENDED } from "../units/interrupt.ts";

@@ -1,10 +1,12 @@
 /** Claims after an operator's takeover, when the best log may be anybody's: whom they wait for, and how long. */
+
 import { expect, test } from "bun:test";
 import type { Action } from "../../../src/cluster/replication/action.ts";
 import { RECOVERED, TAKEN_OVER } from "../../../src/cluster/replication/claim.ts";
 import type { SetState } from "../../../src/cluster/replication/document-register.ts";
 import { Member } from "../../../src/cluster/replication/member.ts";
 import { DEFAULT_REPLICATION_OPTIONS } from "../../../src/cluster/replication/options.ts";
+import { recentRuns } from "../../../src/wal/epoch-runs.ts";
 
 const LOG = { runs: [{ epoch: 1, first: 1 }], last: 4 };
 const TAKEN_OVER_SET: SetState = {
@@ -76,4 +78,18 @@ test("a claim in a recovered set needs all members, however long it waits, until
   expect(actions).toContainEqual(expect.objectContaining({ type: "append-epoch-start" }));
   expect(claim({ ...claimed, epoch: 3 }).startsBetween(50, 5000)).toBe(false);
   expect(claim({ ...claimed, epoch: 3, phase: "ACTIVE" }).startsBetween(50, 1150)).toBe(true);
+});
+
+test("a claimant yields, and truncates nothing, if the best log has forgotten its epochs", () => {
+  const { member, startsBetween } = claim(TAKEN_OVER_SET);
+  startsBetween(50, 1750);
+  const runs = Array.from({ length: 5000 }, (_, at) => ({ epoch: at + 1, first: 4 * at + 1 }));
+  const message = { ...ANSWER, runs: recentRuns(runs), last: 20_000 };
+  const actions = member.step({ type: "message", from: "b", message }, 1751);
+  expect(actions).toContainEqual({
+    type: "send",
+    to: "b",
+    message: { type: "handover", epoch: 4 },
+  });
+  expect(actions.filter(({ type }) => type === "halt" || type === "truncate")).toEqual([]);
 });

@@ -1,7 +1,9 @@
 /** Single members, step by step: what each rule of the protocol lets out, and what it holds back. */
+
 import { expect, test } from "bun:test";
 import type { Action } from "../../../src/cluster/replication/action.ts";
 import type { SetState } from "../../../src/cluster/replication/document-register.ts";
+import { EpochTable } from "../../../src/cluster/replication/epoch-table.ts";
 import type { Boot, Event } from "../../../src/cluster/replication/event.ts";
 import { Member } from "../../../src/cluster/replication/member.ts";
 import {
@@ -11,6 +13,7 @@ import {
   NO_GRANT,
 } from "../../../src/cluster/replication/message.ts";
 import { DEFAULT_REPLICATION_OPTIONS } from "../../../src/cluster/replication/options.ts";
+import { KEPT_RUNS } from "../../../src/wal/epoch-runs.ts";
 
 const LOG = {
   runs: [
@@ -565,4 +568,20 @@ test("a replica that always pauses suspects a writer that stays without its quor
     return sent(receive("a", heartbeat, nowMs)).some(({ type }) => type === "suspicion");
   });
   expect(suspectedMs).toBe(6000);
+});
+
+test("a member of 70,000 epochs sends and keeps only the newest, and takes no forgotten frame for a conflict", () => {
+  const last = 70_000;
+  const runs = Array.from({ length: last }, (_, at) => ({ epoch: at + 1, first: at + 1 }));
+  const promise = { epoch: last, leaseMs: 1000 };
+  const { member, step, receive } = start("c", { runs, last, commit: last, promise });
+  const previous = { epoch: last, index: last + 1 };
+  const [standing] = sent(receive("a", append({ epoch: last, previous, last: last + 1 })));
+  const [answer] = sent(receive("a", { type: "seal", epoch: last }, 5000));
+  expect([standing.runs.length, answer.runs.length]).toEqual([KEPT_RUNS + 1, KEPT_RUNS + 1]);
+  expect(member.epochTable.commonPrefix(new EpochTable(standing.runs, last))).toBe(last);
+  step({ type: "retained", first: last - 9 }, 5000);
+  expect(member.epochTable.runs).toEqual([{ epoch: 0, first: 1 }, ...runs.slice(-KEPT_RUNS - 10)]);
+  const late = append({ epoch: last, previous: { epoch: 0, index: 0 }, runs: [runs[0]], last: 1 });
+  expect(acknowledged(receive("a", late, 5000))).toHaveLength(1);
 });

@@ -30,12 +30,23 @@ test("times to live keep their length, IDs are the system's, and an expired key 
       ["HEXPIRE hash 7 FIELDS 1 field", 1],
       ["HPTTL hash FIELDS 1 field", 7000],
       ["XADD events * a 1", `${startMs}-0`],
+      ["XGROUP CREATE events g 0", "OK"],
+      ["XREADGROUP GROUP g c STREAMS events >", `events,${startMs}-0,a,1`],
       ["TS.ADD load * 1", startMs],
       ["TS.INCRBY count 1", startMs],
     ] as const;
     for (const [line, reply] of script) expect([line, await ask(line)]).toEqual([line, `${reply}`]);
     moveTo(4990);
     expect(await ask("PTTL lock")).toBe("10");
+    const id = `${startMs}-0`;
+    expect(await ask("XPENDING events g - + 1")).toBe(`${id},c,4990,1`);
+    expect(await ask("XINFO CONSUMERS events g")).toContain("idle,4990");
+    expect(await ask("XINFO STREAM events FULL")).toContain(`seen-time,${startMs}`);
+    expect(await ask("XREADGROUP GROUP g c CLAIM 4990 STREAMS events >")).toEndWith("4990,1");
+    for (const option of ["IDLE 990", `TIME ${startMs + 4000}`]) {
+      await ask(`XCLAIM events g c 0 ${id} ${option} JUSTID`);
+      expect(await ask("XPENDING events g - + 1")).toBe(`${id},c,990,2`);
+    }
     moveTo(5010);
     expect(await ask("EXISTS lock")).toBe("0");
   } finally {

@@ -1,8 +1,8 @@
-import { afterAll, beforeAll, beforeEach, expect, test } from "bun:test";
+import { afterAll, beforeAll, beforeEach, expect, spyOn, test } from "bun:test";
 import { slotOfName } from "../../../src/base/slots/slot.ts";
 import type { ExportSource } from "../../../src/migration/export/export-source.ts";
 import { exportRdb } from "../../../src/migration/export/rdb-export.ts";
-import { REDIS_70 } from "../../../src/rdb/rdb-dialects.ts";
+import { REDIS_70, REDIS_74 } from "../../../src/rdb/rdb-dialects.ts";
 import { LoadingServer } from "../load/loading-server.ts";
 
 const KEYS = Array.from({ length: 400 }, (_, at) => `key:${at}`);
@@ -61,4 +61,40 @@ test("an export names the slots of a replica set that is missing", async () => {
 test("an export refuses two replica sets with keys of one slot", async () => {
   await setAll(["k"]);
   await expect(exportSets("a", "b")).rejects.toThrow("both have keys of slot");
+});
+
+test("exports and imports have the system's times after the clock was a year ahead", async () => {
+  const ahead = await LoadingServer.start();
+  const { nowMs } = scene.clock;
+  ahead.clock.nowMs = nowMs + 365 * 86_400_000;
+  await ahead.ask("SET", "k", "v");
+  using _ = spyOn(ahead.clock, "monotonicMs").mockReturnValue(Math.ceil(ahead.clock.monotonicMs()));
+  ahead.clock.nowMs = nowMs;
+  const lines = [
+    "SET k v PX 5000",
+    "HSET h a 1",
+    "HPEXPIRE h 7000 FIELDS 1 a",
+    "PEXPIRE h 9000",
+    "XADD s 1 a 1",
+    "XGROUP CREATE s g 0",
+    "XCLAIM s g c 0 1 FORCE IDLE 600 RETRYCOUNT 1",
+  ];
+  for (const line of lines) await ahead.ask(...line.split(" "));
+  const open = async () => ({ store: ahead.server.context.store, check() {}, async close() {} });
+  const pieces: Buffer[] = [];
+  await exportRdb([{ name: "a", bytes: 0, open }], {
+    dialect: REDIS_74,
+    nowMs,
+    write: async (bytes) => void pieces.push(Buffer.from(bytes)),
+    onProgress() {},
+    note() {},
+  });
+  for (const target of [scene, ahead]) {
+    await target.load(Buffer.concat(pieces));
+    const replies = [];
+    for (const line of ["PTTL k", "HPTTL h FIELDS 1 a", "PTTL h", "XPENDING s g - + 1"])
+      replies.push(await target.ask(...line.split(" ")));
+    expect(`${replies}`).toBe("5000,7000,9000,1-0,c,600,1");
+  }
+  await ahead.stop();
 });

@@ -43,3 +43,21 @@ test("a full disk refuses no write of a cache, and the cache stays nearly full",
   clock.cancelTimers();
   await store.close();
 });
+
+test("spill files lower the limit of a cache only once they take more than is free", async () => {
+  const files = new MemoryFileSystem();
+  let spilledBytes = 0;
+  files.freeBytes = () => 12 * MIB - spilledBytes;
+  const { store } = await openStore({
+    ...memoryStoreOptions(files),
+    spilledBytes: () => spilledBytes,
+    eviction: () => ({ policy: "allkeys-random", limitBytes: () => 0 }),
+  });
+  const limits = [0, 6, 10].map((mib) => {
+    spilledBytes = mib * MIB;
+    store.housekeeping.checkDisk();
+    return Math.round(store.housekeeping.eviction.limitBytes / MIB);
+  });
+  expect(limits).toEqual([12, 12, 4]);
+  await store.close();
+});

@@ -2,8 +2,9 @@
  * The collections that the current command works on. Objects are used again by later commands: what they show is valid until
  * the command ends.
  */
-import { namedVersion } from "../../../lsm/keys/chunk-filter.ts";
+
 import { earliestFieldExpiry, RecordType } from "../../../base/record/record.ts";
+import { namedVersion } from "../../../lsm/keys/chunk-filter.ts";
 import type { Collection, CollectionParts, EncodingLimits } from "./collection.ts";
 import { Hash } from "./hash.ts";
 import { KeySweeps, type RunAside } from "./key-sweeps.ts";

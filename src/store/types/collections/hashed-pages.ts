@@ -15,10 +15,11 @@
  *
  * Hot: select, put and remove allocate nothing unless a name is long.
  */
-import { areSparse } from "../../../base/record/unswept-roots.ts";
+
 import { assert } from "../../../base/assert.ts";
 import { copyBytes, copyOf } from "../../../base/bytes/bytes.ts";
 import { orderHash } from "../../../base/record/order-hash.ts";
+import { areSparse } from "../../../base/record/unswept-roots.ts";
 import { type LongStrings, referredLength } from "./long-strings.ts";
 import { ORDERED_BASE, type OrderedState, releasePage, takePage } from "./ordered-pages.ts";
 import {

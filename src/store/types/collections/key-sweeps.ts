@@ -13,7 +13,12 @@ const WAITING_BYTES_MAX = 4 << 20;
 const SWEEP_BYTES = 200;
 
 /** Selects the key and runs `action` in a later turn, as a unit of its own, if this node may write the key then. Otherwise `retry` is called later. */
-export type RunAside = (space: number, key: Buffer, action: () => void, retry?: () => void) => Promise<void>;
+export type RunAside = (
+  space: number,
+  key: Buffer,
+  action: () => void,
+  retry?: () => void,
+) => Promise<void>;
 
 interface Sweep {
   readonly space: number;

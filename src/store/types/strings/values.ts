@@ -203,7 +203,12 @@ export class Values {
     };
     do {
       isExposed = false;
-      await this.#effects.runAside(space, key, hide, () => void this.hideStaged({ space, key, version, count }));
+      await this.#effects.runAside(
+        space,
+        key,
+        hide,
+        () => void this.hideStaged({ space, key, version, count }),
+      );
       index += EMPTIED_PER_UNIT;
     } while (isExposed && index < count);
   }
