@@ -80,6 +80,7 @@ export class BlockCache {
   misses = 0;
   #slabsMax = SLABS_MIN;
   readonly #owners: (CacheSlots | undefined)[] = [];
+  readonly #freeOwners: number[] = [];
   #fill: number;
   readonly #pinned: Slab[] = [];
   #evictions = 0;
@@ -109,21 +110,22 @@ export class BlockCache {
   }
 
   get counters(): CacheCounters {
-    let locationBytes = 0;
-    for (const owner of this.#owners) locationBytes += owner?.locations.byteLength ?? 0;
+    const owners = this.#owners;
     return {
       hits: this.hits,
       misses: this.misses,
       evictions: this.#evictions,
       capacityBytes: this.capacityBytes,
       slabBytes: this.slabBytes,
-      locationBytes,
+      // Added up only on demand: it takes a step for each table.
+      get locationBytes() {
+        return owners.reduce((sum, owner) => sum + (owner?.locations.byteLength ?? 0), 0);
+      },
     };
   }
 
   register(blockCount: number): CacheSlots {
-    let owner = this.#owners.indexOf(undefined);
-    if (owner === -1) owner = this.#owners.length;
+    const owner = this.#freeOwners.pop() ?? this.#owners.length;
     const slots = { owner, locations: new Uint32Array(blockCount) };
     this.#owners[owner] = slots;
     return slots;
@@ -133,6 +135,7 @@ export class BlockCache {
   release(slots: CacheSlots): void {
     assert(this.#owners[slots.owner] === slots, "cache slots are released once");
     this.#owners[slots.owner] = undefined;
+    this.#freeOwners.push(slots.owner);
     slots.locations.fill(0);
   }
 
