@@ -1,6 +1,7 @@
 import { expect, test } from "bun:test";
 import { clientLine } from "../../../src/commands/connection/client-line.ts";
 import type { CommandContext } from "../../../src/execution/handler.ts";
+import { LogTime } from "../../../src/wal/log-time.ts";
 import { FakeClients } from "../../support/fake-clients.ts";
 
 test("clientLine shows no client as idle for longer than it has been connected", () => {
@@ -10,7 +11,7 @@ test("clientLine shows no client as idle for longer than it has been connected",
   clock.advance(300_000);
   const { session } = clients.open();
   const line = () => {
-    const store = { nowMs: clock.wallMs() };
+    const store = { nowMs: clock.wallMs(), pipeline: { time: new LogTime(clock, { clockMs: 0 }) } };
     const server = { ...session.context.server, config: { isRedis74: false } };
     return clientLine(session, { ...session.context, server, store } as unknown as CommandContext);
   };

@@ -5,6 +5,7 @@ import type { Store } from "../../../src/store/store.ts";
 import { UnitWork } from "../../../src/store/units/interrupt.ts";
 import { LoadingServer } from "../../migration/load/loading-server.ts";
 import { openStore, partsOf } from "../../support/store-parts.ts";
+import { settle, World } from "../replicated-nodes.ts";
 import { MOVE, tryUnit } from "../slot-mover.ts";
 import { TableStoreRig } from "../table-store-rig.ts";
 
@@ -134,4 +135,30 @@ test("chunks that were staged in a slot go after its move is aborted", async () 
   await parts.lsm.compactFully();
   expect(parts.lsm.info.plainBytes).toBeLessThan(10_000);
   await store.close();
+});
+
+test("the next writer continues a sweep after a failover", async () => {
+  const sizes = { segmentBytes: 1 << 20, segmentCounts: [4, 4, 4] };
+  const world = new World({ random: () => 0.5, policy: "always", ...sizes });
+  await world.open();
+  spyOn(world.writer.session.store.housekeeping, "runAside").mockResolvedValue();
+  const element = Buffer.alloc(36_000);
+  for (let count = 0; count <= 20; count++)
+    await world.write((session) => {
+      session.select("list");
+      const list = session.store.collections.list();
+      if (count < 20) list.add(count, element, 0, element.length);
+      else list.remove(1, 19);
+      list.save();
+      return [];
+    });
+  for (const node of world.replicas) while (node.last < world.writer.last) await world.ship(node);
+  await settle();
+  world.commit(true);
+  await world.elect(world.replicas[0]!);
+  const { store } = world.writer.session;
+  await passSeconds(store, 1);
+  expect(store.log.nextSequence).toBeGreaterThan(world.replicas[0]!.log.nextSequence);
+  expect(await unswept(store)).toEqual([]);
+  await world.close();
 });
