@@ -1,5 +1,5 @@
 /** Removal of expired keys by the store itself, while no client reads or writes them; and of no others. */
-import { afterEach, beforeEach, expect, test } from "bun:test";
+import { afterEach, beforeEach, expect, spyOn, test } from "bun:test";
 import { EXPIRY_MAX, RECORD_HEADER_BYTES } from "../../../src/base/record/record.ts";
 import { ExpirySweep } from "../../../src/store/upkeep/expiry-sweep.ts";
 import { partsOf } from "../../support/store-parts.ts";
@@ -66,7 +66,10 @@ test("keys that tables report as expired while writes are refused are removed on
   fixture.clock.shiftMs = 2 * HOUR_MS;
   housekeeping.maintain();
   // A sweep has begun.
-  housekeeping.deletionRefusal = "MISCONF";
+  const { options } = partsOf(fixture.store);
+  const noRoom = spyOn(options.fileSystem, "freeBytes").mockReturnValue(0);
+  spyOn(options, "minFreeDiskBytes").mockReturnValue(1);
+  housekeeping.checkDisk();
   await lsm.sweeps.running;
   const { blocksRead } = lsm.sweeps;
   expect(blocksRead).toBeGreaterThan(0);
@@ -76,7 +79,8 @@ test("keys that tables report as expired while writes are refused are removed on
   housekeeping.maintain();
   await lsm.sweeps.running;
   expect(lsm.sweeps.blocksRead).toBe(blocksRead);
-  housekeeping.deletionRefusal = undefined;
+  noRoom.mockRestore();
+  housekeeping.checkDisk();
   await untilEmpty();
 });
 
