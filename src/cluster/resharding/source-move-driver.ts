@@ -11,6 +11,8 @@
  * It belongs to one term of the writer: results that come after stop() are ignored.
  */
 
+import { sleep } from "../../base/clock.ts";
+import { CorruptionError } from "../../base/errors.ts";
 import type { SlotRange } from "../../base/slots/slot-ranges.ts";
 import { slotsOf } from "../../base/slots/slot-ranges.ts";
 import type { ResumePoint } from "../../store/log/slot-moves.ts";
@@ -30,6 +32,8 @@ const RETRY_MS = 500;
 const STANDSTILL_MS = 5000;
 /** Longer than it takes a set to replace a failed writer. */
 const FROZEN_MS_MAX = 10_000;
+/** A move that has met damage starts again after this time. The role has usually gone to a sound member by then. */
+const DAMAGE_PAUSE_MS = 3000;
 
 export interface SourceMoveDriverOptions {
   readonly id: string;
@@ -390,8 +394,18 @@ export class SourceMoveDriver {
     });
   }
 
+  async #pauseAtDamage(error: unknown): Promise<undefined> {
+    if (!(error instanceof CorruptionError)) throw error;
+    this.#store.housekeeping.health.suspect(error.path);
+    this.#restartCause = error.message;
+    await sleep(this.#services.clock, DAMAGE_PAUSE_MS);
+    return undefined;
+  }
+
   async #read(reader: PieceReader): Promise<void> {
-    const piece = await reader.next(this.#services.pace.pieceBytes(this.#machine.windowBytes));
+    const piece = await reader
+      .next(this.#services.pace.pieceBytes(this.#machine.windowBytes))
+      .catch((error) => this.#pauseAtDamage(error));
     if (reader.isClosed) return;
     if (piece === undefined) {
       this.#restartCause ??= reader.backlog?.failure;

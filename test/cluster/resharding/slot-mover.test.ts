@@ -1,6 +1,8 @@
 /** The moves of one set's writer, on a real store and documents in memory. */
+
 import { expect, spyOn, test } from "bun:test";
 import { SystemClock } from "../../../src/base/clock.ts";
+import { CorruptionError } from "../../../src/base/errors.ts";
 import { createLogger } from "../../../src/base/logger.ts";
 import {
   type ReplicaSetDocument,
@@ -22,6 +24,7 @@ import { SlotMover, type SlotMoverOptions } from "../../../src/cluster/reshardin
 import { Topology, type TopologySet } from "../../../src/cluster/topology.ts";
 import { NO_CHAIN } from "../../../src/store/log/slot-moves.ts";
 import { recordBytesOf } from "../../../src/store/slots/slot-records.ts";
+import { SlotSnapshot } from "../../../src/store/slots/slot-snapshot.ts";
 import type { Store } from "../../../src/store/store.ts";
 import { slotOfKey } from "../../crash/store-session.ts";
 import { StoreFixture } from "../../store/store-support.ts";
@@ -170,6 +173,36 @@ test("a move that has begun sends no piece while its destination is too old, and
   mover.stop();
   await coordinator.close();
   await fixture.close();
+});
+
+test("a move that meets a damaged table has it verified, and starts again", async () => {
+  const fixture = await StoreFixture.open();
+  const seen: string[] = [];
+  using suspect = spyOn(fixture.store.housekeeping.health, "suspect");
+  using _ = spyOn(SlotSnapshot.prototype, "next").mockImplementationOnce(() =>
+    Promise.reject(new CorruptionError("a wrong bit", { path: "table" })),
+  );
+  const { mover, coordinator } = await moverOf(fixture.store, [LEAVING], {
+    links: { sendMove: (_, head) => void seen.push(decodeMoveMessage(head)!.type) },
+    onFatal: () => void seen.push("fatal"),
+  });
+  const status = {
+    type: "status",
+    move: LEAVING,
+    state: "importing",
+    pieces: 0,
+    chain: NO_CHAIN,
+  } as const;
+  mover.serve();
+  while (seen[0] === undefined || seen[0] === "ask") {
+    if (seen.shift() === "ask") mover.receive(THIRD, ...encodeMoveMessage(status));
+    await Bun.sleep(1);
+    mover.onCommitted();
+  }
+  mover.stop();
+  await coordinator.close();
+  await fixture.close();
+  expect([seen[0], suspect.mock.calls]).toEqual(["piece", [["table"]]]);
 });
 
 test("a new writer patches no slot until it has read the moves, and then none that leaves", async () => {
