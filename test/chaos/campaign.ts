@@ -12,7 +12,7 @@ import { SimRandom } from "../sim/random.ts";
 import { Auditor } from "./auditor.ts";
 import { Availability } from "./availability.ts";
 import { ballast } from "./ballast.ts";
-import { whyNoDiskErrors } from "./disk-faults.ts";
+import { TRACED_FAULTS, whyNoDiskErrors } from "./disk-faults.ts";
 import { DkvTarget } from "./dkv-target.ts";
 import { FailoverMonitor } from "./failover-monitor.ts";
 import { FAULTS, type Fault } from "./faults.ts";
@@ -470,10 +470,9 @@ export function faultsFor(
   hasMoves: boolean,
   say: (line: string) => void,
 ): string[] {
-  if (hasMoves) return MOVE_FAULTS.map(({ name }) => name);
   const why = whyNoDiskErrors();
-  const possible = FAULTS.filter(({ on }) => on.includes(target));
+  const possible = hasMoves ? MOVE_FAULTS : FAULTS.filter(({ on }) => on.includes(target));
   if (why === "" || target !== "dkv") return possible.map(({ name }) => name);
   say(`no disk errors: ${why}`);
-  return possible.filter(({ name }) => name !== "disk-error").map(({ name }) => name);
+  return possible.filter(({ name }) => !TRACED_FAULTS.includes(name)).map(({ name }) => name);
 }

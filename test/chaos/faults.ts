@@ -7,7 +7,14 @@
 import { DKV as PROGRAM } from "../support/dkv-program.ts";
 import { runProgram } from "../support/tool.ts";
 import { command } from "./cluster-view.ts";
-import { diskError } from "./disk-faults.ts";
+import {
+  damageStart,
+  damageTables,
+  diskError,
+  hangDisk,
+  sickenSource,
+  sickenVoter,
+} from "./disk-faults.ts";
 import type { Lab } from "./lab.ts";
 import { CLIENT_HOSTS } from "./lab-clients.ts";
 import { between, type Cut } from "./lab-network.ts";
@@ -253,4 +260,9 @@ export const FAULTS: readonly Fault[] = [
   { name: "unsynced-failover", on: BOTH, weight: 1, overlaps: false, run: unsyncedFailover },
   { name: "kill-compacting", on: DKV, weight: 1, overlaps: false, run: killCompacting },
   { name: "disk-error", on: DKV, weight: 1, overlaps: false, run: diskError },
+  { name: "hang-disk", on: DKV, weight: 1, overlaps: false, isAlone: true, run: hangDisk },
+  { name: "damage-start", on: DKV, weight: 1, overlaps: false, isAlone: true, run: damageStart },
+  { name: "damage-tables", on: DKV, weight: 1, overlaps: false, isAlone: true, run: damageTables },
+  { name: "sick-source", on: DKV, weight: 1, overlaps: false, isAlone: true, run: sickenSource },
+  { name: "sick-voter", on: DKV, weight: 1, overlaps: false, isAlone: true, run: sickenVoter },
 ];

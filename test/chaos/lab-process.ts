@@ -1,9 +1,13 @@
 /** A process on a host of the lab. It tells a crash from an end that the campaign has caused. */
+
 import { LocalProcess } from "../../scripts/start/local-process.ts";
+import { CANNOT_OPEN } from "../../src/cluster/node/damaged-start.ts";
 
 export class LabProcess extends LocalProcess {
   #isPaused = false;
   #mayEnd = true;
+  /** True once the campaign has damaged its directory. */
+  mayFindDamage = false;
 
   /** REQUIRES: it does not run. Does not wait until it serves. */
   start(command: readonly string[]): void {
@@ -16,6 +20,14 @@ export class LabProcess extends LocalProcess {
   /** It has ended, and nobody had made it. */
   get hasCrashed(): boolean {
     return !this.isRunning && !this.#mayEnd;
+  }
+
+  /** True if it has met damage that no fault has made. A copy would hide that. */
+  get hasDamagedItself(): boolean {
+    return (
+      !this.mayFindDamage &&
+      (this.output.includes(CANNOT_OPEN) || this.output.includes("damaged on the disk"))
+    );
   }
 
   /** What is done to it may end it. */

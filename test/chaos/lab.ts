@@ -119,8 +119,8 @@ export class Lab {
   /** Nodes that ended though no fault made them, with their last words. */
   crashes(): string[] {
     return this.target.nodes
-      .filter(({ process }) => process.hasCrashed)
-      .map(({ host, process }) => `${host} ended by itself:\n${process.lastWords}`);
+      .filter(({ process }) => process.hasCrashed || process.hasDamagedItself)
+      .map(({ host, process }) => `${host} ended by itself, or met damage:\n${process.lastWords}`);
   }
 
   /** Ends every fault: cuts, pauses, missing processes. */

@@ -297,7 +297,7 @@ export class LongUnits {
     const text = `${reply}`;
     if (isError(reply) && (isRefusal(text.slice(1)) || /^-(EXECABORT|BUSY) /.test(text)))
       return true;
-    if (!text.startsWith("-UNKNOWN ")) this.#faults.push(`${keys[0]}: ${text}`);
+    if (!/^-UNKNOWN |on the disk is damaged/.test(text)) this.#faults.push(`${keys[0]}: ${text}`);
     return false;
   }
 

@@ -13,6 +13,7 @@ import type { ClusterMode } from "../../src/cluster/current-topology.ts";
 import { whyNoZookeeper } from "../support/zookeeper.ts";
 import { Campaign, type CampaignOptions, faultsFor } from "./campaign.ts";
 import { runCounters } from "./counter-run.ts";
+import { HEALED_FAULTS } from "./disk-faults.ts";
 import { runIsolated, whyNotIsolated } from "./isolation.ts";
 import { summarize, textOf } from "./report.ts";
 import { TARGETS, type TargetName } from "./target.ts";
@@ -124,7 +125,9 @@ function optionsOf(target: TargetName, directory: string): CampaignOptions {
   if (moves !== undefined && target !== "dkv") refuse(`slots of ${target} are not moved`);
   if (values.users && target !== "dkv") refuse(`each node of ${target} has its own users`);
   if (values.tls && target !== "dkv") refuse(`--tls is for dkv, not for ${target}`);
-  const known = faultsFor(target, moves !== undefined, say);
+  const known = faultsFor(target, moves !== undefined, say).filter(
+    (name) => values.upgradeFrom === undefined || !HEALED_FAULTS.includes(name),
+  );
   const faults = values.faults?.split(",") ?? known;
   const strange = faults.filter((name) => !known.includes(name));
   if (strange.length > 0) refuse(`no fault ${strange.join()}; there are ${known.join(", ")}`);

@@ -9,6 +9,7 @@
  * destination, the document would say FLIPPED. When all of the coordination is away, they cannot change; the writer tells that
  * it is still busy with it.
  */
+import { damageStart, damageTables, hangDisk } from "./disk-faults.ts";
 import { type Fault, recoverCoordination } from "./faults.ts";
 import { FaultImpossible, type Lab } from "./lab.ts";
 import { isOpen, type Move, runningAt } from "./slot-moves.ts";
@@ -123,6 +124,12 @@ async function loseCoordination(lab: Lab): Promise<void> {
   await recoverCoordination(lab);
 }
 
+async function sickenMover(lab: Lab): Promise<void> {
+  const { sourceWriter, destinationWriter } = await catchMoves(lab);
+  const sicken = lab.random.pick([hangDisk, damageTables, damageStart]);
+  await sicken(lab, lab.random.pick([sourceWriter, destinationWriter]));
+}
+
 function anyServer(lab: Lab): number {
   return lab.random.below(lab.target.coordination!.hosts.length);
 }
@@ -137,6 +144,7 @@ export const MOVE_FAULTS: readonly Fault[] = [
   fault("kill-coordination", 1, (lab) =>
     stopCoordination(lab, "kill-coordination", () => lab.target.coordination!.kill()),
   ),
+  fault("sick-mover", 1, sickenMover),
   fault("lose-coordination", 1, loseCoordination),
   fault("pause-coordination", 1, (lab) =>
     stopCoordination(lab, "pause-coordination", () => {

@@ -31,7 +31,8 @@ const PAUSE_MS = 150;
 const FAULTS_SHOWN = 10;
 const SELECT_QUEUES = ["SELECT", `${DATABASES.at(-1)}`];
 /** A request that has lost two writers is answered with an error. */
-const NEVER_TOLD = /^-(?:MOVED|CROSSSLOT|CLUSTERDOWN|READONLY|(?:ERR|UNKNOWN)(?! two writers)) /;
+const NEVER_TOLD =
+  /^-(?:MOVED|CROSSSLOT|CLUSTERDOWN|READONLY|(?:ERR|UNKNOWN)(?! two writers| data on the disk)) /;
 
 export class Transactions {
   readonly #nodes: readonly LabNode[];

@@ -16,6 +16,7 @@ import {
   recoveryScenario,
   SEARCH_SCENARIO,
   SERIES_SCENARIO,
+  SICK_SCENARIO,
   USERS_SCENARIO,
   ZONES_SCENARIO,
 } from "./cluster/cluster-scenario.ts";
@@ -38,6 +39,7 @@ const SCENARIOS: readonly Scenario[] = [
   ZONES_SCENARIO,
   PRIORITIES_SCENARIO,
   DISKS_SCENARIO,
+  SICK_SCENARIO,
   backupScenario(),
   recoveryScenario(),
 ];

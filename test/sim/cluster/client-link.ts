@@ -37,6 +37,8 @@ export interface LinkKind {
   readonly hasMap: boolean;
   /** It has another library than the links that read the map, so it never counts as a cluster client. */
   readonly isAlone?: boolean;
+  /** True if disks are damaged on purpose. */
+  readonly meetsDamage?: boolean | undefined;
   /** Errors that the mode of its cluster rules out. */
   readonly neverTold: RegExp | undefined;
 }
@@ -183,6 +185,7 @@ export class ClientLink {
     if (!isError) {
       return { outcome: "done", value, movedTo: undefined, node: isOwn ? node : undefined };
     }
+    if (this.#kind.meetsDamage && value.includes("on the disk is damaged")) return UNKNOWN;
     if (this.#kind.neverTold?.test(value)) throw new Error(`${this.server} answers ${value}`);
     if (value.startsWith("-UNKNOWN ")) return UNKNOWN;
     if (!REFUSALS.test(value)) throw new Error(`${this.server} answers ${value}`);

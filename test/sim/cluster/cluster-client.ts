@@ -479,7 +479,8 @@ export class ClusterClient {
     const neverTold = this.#isPlain ? neverIfPlain(this.#options) : undefined;
     const kind = { isReadonly, isNamed, isAlone, hasMap: hasMap && !this.#isPlain, neverTold };
     const isStale = isReadonly && this.#acceptsStale;
-    const link = new ClientLink(this.#life, server, { ...kind, isStale }, mix.timeoutMs);
+    const { meetsDamage, timeoutMs } = mix;
+    const link = new ClientLink(this.#life, server, { ...kind, isStale, meetsDamage }, timeoutMs);
     this.#links.set(place, link);
     if (await link.open()) return link;
     if (slot !== undefined) this.#named.delete(slot);

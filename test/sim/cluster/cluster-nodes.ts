@@ -178,7 +178,7 @@ export class ClusterNodes {
   }
 
   #add(name: string): void {
-    const { world, onFailure } = this.#options;
+    const { world, swarm, onFailure } = this.#options;
     const { scheduler } = world;
     const note = (line: string) => {
       if (line.startsWith("became a copy")) {
@@ -187,7 +187,8 @@ export class ClusterNodes {
       }
       if (line.startsWith("dropped its outdated data")) this.#checkDrop(name);
       // The copy would hide a bug that has damaged the directory.
-      if (line.startsWith(CANNOT_OPEN)) onFailure(new Error(`${name}: ${line}`));
+      if (line.startsWith(CANNOT_OPEN) && swarm.sickDisks === undefined)
+        onFailure(new Error(`${name}: ${line}`));
       if (line.startsWith("a copy starts again")) this.restartedCopies++;
       if (line.startsWith("slots have moved")) this.movedSlots++;
       scheduler.trace.add(scheduler.nowMicros, name, line);
@@ -232,6 +233,7 @@ export class ClusterNodes {
       ...{ retainBytesMax: swarm.retainBytesMax, forwardMs: swarm.forwardMs, observer },
       ...{ rebalances: swarm.rebalances, slotsPerMove: swarm.slotsPerMove },
       smallDisks: swarm.smallDisks,
+      sickDisks: swarm.sickDisks,
       movePace: swarm.movePace,
     });
     if (!life.isAlive) return;

@@ -19,7 +19,7 @@ import { JobQueue } from "../../support/job-queue.ts";
 import { partsOf } from "../../support/store-parts.ts";
 import { FaultSchedule, standardFaults } from "../faults.ts";
 import { History } from "../history.ts";
-import type { SimProcess } from "../process.ts";
+import type { Life, SimProcess } from "../process.ts";
 import { SimRandom } from "../random.ts";
 import { type Scenario, type SeedOptions, type SeedReport, SimulationError } from "../scenario.ts";
 import { Simulation } from "../simulation.ts";
@@ -53,6 +53,7 @@ import {
 } from "./cluster-swarm.ts";
 import { EnsembleLosses } from "./ensemble-losses.ts";
 import { areWritersChosen, changePriorities, demoteWriters } from "./priority-changes.ts";
+import { MOMENTS, SickDisks, withSickDisks } from "./sick-disks.ts";
 import { SmallDisks, withSmallDisks } from "./small-disks.ts";
 import type { NodeContents } from "./store-contents.ts";
 import { writeBlindly } from "./take-overs.ts";
@@ -180,6 +181,12 @@ export const DISKS_SCENARIO: Scenario = {
       seed,
       options,
     ),
+};
+
+/** Wrong bits, bad sectors and disks that hang. */
+export const SICK_SCENARIO: Scenario = {
+  ...clusterScenario(undefined, "sharded", (swarm) => withSickDisks(swarm, MOMENTS)),
+  name: "sick",
 };
 
 /** Priorities change, in a plain cluster for every fourth seed. */
@@ -346,7 +353,9 @@ class ClusterRun {
     if (this.#swarm.hasUsers === true) this.#changeUsers();
     if (this.#swarm.hasZones === true) this.#changeZones();
     if (this.#swarm.hasPriorities === true) this.#changePriorities();
-    if (this.#swarm.smallDisks !== undefined) this.#fillDisks();
+    if (this.#swarm.smallDisks !== undefined)
+      this.#harmDisks((life) => new SmallDisks(life, this.#nodes).run());
+    if (this.#swarm.sickDisks !== undefined) this.#harmDisks((life) => this.#sicken(life));
     this.#runFor(this.#swarm.lengthMicros);
     this.#faults.stop();
     this.#isLivenessPhase = true;
@@ -409,11 +418,20 @@ class ClusterRun {
     this.#runUntil(() => isDone, "the restores end", RESTORE_MICROS);
   }
 
-  #fillDisks(): void {
+  #sicken(life: Life): Promise<void> {
+    return new SickDisks(life, {
+      nodes: this.#nodes,
+      moments: this.#swarm.sickDisks!.moments,
+      onKey: (name) => this.#ownKeys.push(name),
+      count: (what) => this.#count(what),
+    }).run();
+  }
+
+  #harmDisks(harm: (life: Life) => Promise<void>): void {
     let isDone = false;
     const filler = this.#world.addProcess("client-7", {
       boot: async (life) => {
-        await new SmallDisks(life, this.#nodes).run();
+        await harm(life);
         isDone = true;
       },
       onExit: (_, error) => this.#fail(error),
@@ -514,7 +532,7 @@ class ClusterRun {
           ...{ ensemble: this.#ensemble, nodes: this.#nodes },
           ...{ moveMs, drainMs, slotsPerMove, slotHash },
           keys: busyTag === undefined ? usedKeys : () => [busyTag],
-          goesOn: () => this.#goesOn,
+          goesOn: () => this.#goesOn && !this.#events.has("sick at a move"),
         }).run(),
       onExit: (_, error) => this.#fail(error),
     });

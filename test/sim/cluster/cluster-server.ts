@@ -24,6 +24,7 @@ import {
   type NodeIdentity,
 } from "../../../src/cluster/node/cluster-node.ts";
 import { ReplicationView } from "../../../src/cluster/node/replication-view.ts";
+import { SickDiskWatch } from "../../../src/cluster/node/sick-disk.ts";
 import { takeOver } from "../../../src/cluster/node/take-over.ts";
 import type { ReplicationOptions } from "../../../src/cluster/replication/options.ts";
 import { Config } from "../../../src/config/config.ts";
@@ -81,6 +82,7 @@ export interface ServerOptions {
   readonly slotsPerMove: number;
   readonly movePace?: SwarmMovePace | undefined;
   readonly smallDisks?: ClusterSwarm["smallDisks"] | undefined;
+  readonly sickDisks?: ClusterSwarm["sickDisks"] | undefined;
   /** Of the kernel: another one after a loss of power. */
   readonly bootId: string;
   readonly observer: ServerObserver;
@@ -189,6 +191,7 @@ export class ClusterServer {
       onShutdown: () => undefined,
       onFatal: (error) => life.exit(error),
     });
+    if (this.#options.sickDisks) new SickDiskWatch({ node: this.#node, clock, logger });
     if (hasUsers) await this.#startUsers();
     this.#forwarding.serve(() => this.#server!.peerLink());
     if (this.#options.holdsUnits) this.#holdUnits(this.#server);
@@ -418,7 +421,7 @@ export class ClusterServer {
 
   #storeOptions(): ClusterNodeOptions["store"] {
     const life = this.#life;
-    const { storeShape, syncPolicy } = this.#options;
+    const { storeShape, syncPolicy, sickDisks } = this.#options;
     const { segmentBytes, segmentCount, workers = 1, ...tuning } = storeShape;
     return {
       openStore,
@@ -428,6 +431,7 @@ export class ClusterServer {
       unitBytesMax: UNIT_BYTES,
       tuning: { ...tuning, levelMultiplier: 3 },
       minFreeDiskBytes: () => this.#options.smallDisks?.freeBytesMin ?? FREE_BYTES_MIN,
+      ...(sickDisks && { scrubSeconds: () => sickDisks.scrubSeconds }),
       valueBytesMax: LARGE_BYTES,
       account: this.#account,
       onFatal: (error) => life.exit(error),

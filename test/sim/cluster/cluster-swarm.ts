@@ -23,6 +23,7 @@ import { FAULT_KINDS, type FaultKind } from "../faults.ts";
 import type { SimRandom } from "../random.ts";
 import { chooseSwarm, type Swarm, type SwarmLimits } from "../swarm.ts";
 import { CLUSTER_FAULT_KINDS, type ClusterFaultKind, isAllowed } from "./cluster-faults.ts";
+import type { SickMoment } from "./sick-disks.ts";
 
 export type AnyFaultKind = FaultKind | ClusterFaultKind;
 
@@ -53,6 +54,8 @@ export interface ClientMix {
   readonly busyTag?: string;
   /** Clients do nothing but write and read a register and an expiring key. */
   readonly isNarrow?: boolean;
+  /** Clients may be told of damaged data. */
+  readonly meetsDamage?: boolean;
   /** Of the commands, those that are made updates under WATCH whatever they would have been. */
   readonly updateShare: number;
   /** Keys of each kind: more sets need more keys. */
@@ -103,6 +106,8 @@ export interface ClusterSwarm extends Swarm {
   readonly hasPriorities?: boolean;
   /** Set in the scenario "disks" (small-disks.ts). */
   readonly smallDisks?: { readonly freeBytesMin: number; readonly copyBytesPerSecond: number };
+  /** Set in the scenario "sick" (sick-disks.ts). */
+  readonly sickDisks?: { readonly moments: readonly SickMoment[]; readonly scrubSeconds: number };
   /** Undefined: no node has backup-to. */
   readonly backup?: BackupMix;
   readonly initialSets: number;

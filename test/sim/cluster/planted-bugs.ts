@@ -12,6 +12,7 @@ import {
   withReplicaReads,
   withSlowMoves,
 } from "./cluster-swarm.ts";
+import { withSickDisks } from "./sick-disks.ts";
 import { withSmallDisks } from "./small-disks.ts";
 
 export interface ClusterBug extends SourceBug {
@@ -30,6 +31,14 @@ export interface ClusterBug extends SourceBug {
 const OLD_READ = /goes back|comes back|no order of these/;
 
 export const CLUSTER_BUGS: readonly ClusterBug[] = [
+  {
+    name: "a node heals from a corrupt one",
+    file: "src/cluster/checkpoints/renewal.ts",
+    correct: "if (this.#health.isCorrupt) this.#wanted = undefined;",
+    wrong: "",
+    shownBy: /while no member was sound/,
+    adjust: (swarm) => withSickDisks(swarm, []),
+  },
   {
     name: "a node drops a copy that its set counts on",
     file: "src/cluster/checkpoints/checkpoint-receiver.ts",
