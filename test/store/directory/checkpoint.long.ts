@@ -124,7 +124,7 @@ test("A directory that installs a checkpoint shows what was committed and goes o
 
 test("A store whose place a checkpoint takes leaves nothing behind, though tables had the same ids", async () => {
   // Wide segments are flushed early, so the nodes' ids would differ.
-  const world = await worldWithTables(1, false);
+  const world = await worldWithTables(7, false);
   const [node] = world.replicas;
   for (let i = 0; i < 30; i++) await world.write((session) => [put(session, i)]);
   await commitOnTwo(world, node!);
