@@ -123,7 +123,7 @@ export class MemorySegment {
   group = 0;
   /** Covers the first key space until widenChains(). */
   chains = new Uint32Array(SLOT_COUNT * SLOT_CHAINS);
-  /** A bit for each chain that is not empty, the lowest first. */
+  /** A bit for each chain that may have a live key, the lowest first. A scan that finds none clears it. */
   readonly usedChains = new Int32Array(CHAIN_COUNT / 32);
   arena: SegmentArena | undefined = undefined;
   /** The position of the arena's first byte (region.ts). */
@@ -221,6 +221,20 @@ export class MemorySegment {
     this.usedChains[chain >>> 5]! |= 1 << (chain & 31);
   }
 
+  /** Called when a key that is in its chain is written again. */
+  markUsed(slot: number, hash: number): void {
+    const chain = (slot << CHAIN_SLOT_SHIFT) | (hash >>> CHAIN_HASH_SHIFT);
+    this.usedChains[chain >>> 5]! |= 1 << (chain & 31);
+  }
+
+  markUnused(chain: number): void {
+    this.usedChains[chain >>> 5]! &= ~(1 << (chain & 31));
+  }
+
+  isUsed(chain: number): boolean {
+    return (this.usedChains[chain >>> 5]! & (1 << (chain & 31))) !== 0;
+  }
+
   /**
    * Calls `visit(offset)` with the first record of each key of one chain, newest first: at most a few
    * thousand even when all keys share a slot.
@@ -244,7 +258,7 @@ export class MemorySegment {
       const hash = hashAt(words, offset);
       const chain = (slotAt(words, offset) << CHAIN_SLOT_SHIFT) | (hash >>> CHAIN_HASH_SHIFT);
       this.chains[chain] = next;
-      if (next === 0) this.usedChains[chain >>> 5]! &= ~(1 << (chain & 31));
+      if (next === 0) this.markUnused(chain);
     }
     this.recordCount = recordCount;
   }

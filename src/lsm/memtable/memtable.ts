@@ -285,7 +285,8 @@ export class Memtable implements ImageIndex {
     const previous = this.replace(query, indexHash, active.positionOf(offset));
     const isPart = query.subKeyStart !== query.subKeyEnd;
     if (isPart) this.partsStamp++;
-    else if (!this.isActive(previous)) active.chain(ordinal, query.slot, query.hash);
+    else if (this.isActive(previous)) active.markUsed(query.slot, query.hash);
+    else active.chain(ordinal, query.slot, query.hash);
     return previous;
   }
 

@@ -36,7 +36,7 @@ import {
   slotOfPosition,
 } from "../../lsm/keys/order-key.ts";
 import type { Lsm } from "../../lsm/lsm.ts";
-import { OFFSET_COUNT_UNKNOWN } from "../../lsm/memtable/flush-source.ts";
+import { isDead, OFFSET_COUNT_UNKNOWN } from "../../lsm/memtable/flush-source.ts";
 import { CHAIN_COUNT, SLOT_CHAINS } from "../../lsm/memtable/memory-segment.ts";
 import type { Memtable } from "../../lsm/memtable/memtable.ts";
 import { ColdReadError } from "../../lsm/table/table-iterator.ts";
@@ -421,7 +421,16 @@ export class KeyScan {
     if (remembered?.chain === chain && isSameList(remembered.heads, headsOf(unflushed, chain)))
       return remembered;
     candidates.begin(chain);
-    for (const resident of unflushed) candidates.addAll(resident);
+    for (const resident of unflushed) {
+      if (!resident.memory.isUsed(chain)) continue;
+      const first = candidates.count;
+      candidates.addAll(resident);
+      if (isSettled && this.#areAllGone(candidates, first)) {
+        resident.memory.markUnused(chain);
+        this.#examined += candidates.count - first;
+        candidates.count = first;
+      }
+    }
     // A long chain is kept for other patterns, too.
     if (this.#pattern !== undefined && candidates.count <= REMEMBERED_MIN)
       candidates.sift(this.#pattern);
@@ -433,6 +442,23 @@ export class KeyScan {
       this.#candidates = new Candidates();
     }
     return candidates;
+  }
+
+  /** Returns true if the keys of the candidates from `first` on are few, and all deleted. A queue leaves many such chains. */
+  #areAllGone({ residents, offsets, count }: Candidates, first: number): boolean {
+    const { memtable } = this.#parts;
+    if (count - first > EXAMINED_MAX) return false;
+    for (let index = first; index < count; index++) {
+      const resident = residents[index]!;
+      const offset = offsets[index]!;
+      const type = typeAt(resident.segment.words, offset);
+      if (isLiveType(type) && !isDead(resident.memory.dead, offset)) return false;
+      countWork(1);
+      this.#queryAt(resident, offset);
+      const newest = memtable.find(this.#query, this.#query.hash);
+      if (newest !== 0 && isLiveType(memtable.typeAt(newest))) return false;
+    }
+    return true;
   }
 
   /**
@@ -629,7 +655,7 @@ function isBehind(position: number, slotStart: number): boolean {
 
 function headsOf(unflushed: readonly Resident[], chain: number): number[] {
   return unflushed.flatMap(({ segment, memory }) =>
-    memory.headOf(chain) === 0 ? [] : [segment.number, memory.headOf(chain)],
+    memory.isUsed(chain) ? [segment.number, memory.headOf(chain)] : [],
   );
 }
 

@@ -3,6 +3,7 @@
  * true while keys move from memory to tables.
  */
 import { afterEach, describe, expect, test } from "bun:test";
+import { Refusal } from "../../../src/base/reply-errors.ts";
 import type { Store } from "../../../src/store/store.ts";
 import { UnitWork } from "../../../src/store/units/interrupt.ts";
 import { partsOf } from "../../support/store-parts.ts";
@@ -422,4 +423,35 @@ describe("Keyspace.size", () => {
       expect(await sizeOf(opened.store)).toBe(live.length);
     }, 120_000);
   }
+});
+
+describe("keys that are deleted in memory", () => {
+  const usedChainCount = ({ store }: StoreFixture) =>
+    partsOf(store).segments.unflushed.flatMap(({ memory }) =>
+      [...memory.usedChains].filter(Boolean),
+    ).length;
+
+  test("only one scan visits them, and they are listed when they come back", async () => {
+    const opened = await open();
+    const keys = names("job:", 20);
+    await setAll(opened, keys);
+    for (const key of keys) await opened.run((store) => remove(store, key));
+    expect(usedChainCount(opened)).toBeGreaterThan(0);
+    expect(await scan(opened, 10)).toEqual([]);
+    expect(usedChainCount(opened)).toBe(0);
+    await setAll(opened, keys);
+    for (const count of [10, 100]) expect((await scan(opened, count)).sort()).toEqual(keys.sort());
+  });
+
+  test("a scan within a unit that is taken back hides no key", async () => {
+    const opened = await open();
+    await setAll(opened, ["kept"]);
+    const failing = opened.store.runUnit(() => {
+      remove(opened.store, "kept");
+      expect(opened.store.keyspace.scan(0, 10).keys).toEqual([]);
+      throw new Refusal("ERR taken back");
+    });
+    await expect(failing).rejects.toBeInstanceOf(Refusal);
+    expect(await scan(opened, 10)).toEqual(["kept"]);
+  });
 });
