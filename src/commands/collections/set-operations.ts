@@ -1,8 +1,11 @@
 /** SUNION, SINTER, SDIFF, their forms that store the result, and SINTERCARD. */
+
+import { exactInteger } from "../../base/text/integer.ts";
 import { integerArgument, isWord, SYNTAX_ERROR } from "../../execution/arguments.ts";
 import type { CommandContext, Handler, Handlers } from "../../execution/handler.ts";
 import { type JobElement, Relay } from "../../store/jobs/element.ts";
 import type { Job, Steps } from "../../store/jobs/job.ts";
+import { LONG_ELEMENTS } from "../../store/jobs/jobs.ts";
 import { PageContent } from "../../store/types/collections/page.ts";
 import { collectionKeysFit } from "../shared/collection-arguments.ts";
 import { LongReply } from "../shared/long-replies.ts";
@@ -31,6 +34,37 @@ const combinationOf = (
   return { operation, inputs, weights: inputs.map(() => 0), aggregate: Math.min };
 };
 
+/** The members of a reply. A few integers come in ascending order, since Redis collects them in an intset. */
+class MembersReply {
+  readonly #long: LongReply;
+  readonly #integersMax: number;
+  /** Undefined once the members are too many, or not all integers. */
+  #integers: (number | bigint)[] | undefined = [];
+
+  constructor(long: LongReply, integersMax: number) {
+    this.#long = long;
+    this.#integersMax = Math.min(integersMax, LONG_ELEMENTS);
+  }
+
+  readonly add = ({ bytes, from, to }: JobElement): void => {
+    const mayWait = this.#long.count++ < this.#integersMax && this.#integers !== undefined;
+    const integer = mayWait ? exactInteger(bytes, from, to) : undefined;
+    if (integer !== undefined) {
+      this.#integers!.push(integer);
+      return;
+    }
+    this.writeIntegers();
+    this.#long.writer.bulk(bytes, from, to);
+  };
+
+  writeIntegers(): void {
+    if (this.#integers === undefined) return;
+    for (const integer of this.#integers.sort((a, b) => (a < b ? -1 : 1)))
+      this.#long.writer.bulkLatin1(String(integer));
+    this.#integers = undefined;
+  }
+}
+
 const combined = (operation: SetOperation): Handler =>
   function* (context) {
     const { request, reply } = context;
@@ -39,11 +73,11 @@ const combined = (operation: SetOperation): Handler =>
     const combination = combinationOf(context, operation, 1, request.count);
     function* steps(job: Job) {
       const long = new LongReply(job, protocol);
-      const write = ({ bytes, from, to }: JobElement): void => {
-        long.writer.bulk(bytes, from, to);
-        long.count++;
-      };
-      yield* combine(job, combination, new Relay(long, write));
+      // Redis replies an intersection in the order of its smallest input.
+      const integersMax = operation === "inter" ? 0 : job.parts.collections.limits.setIntegers;
+      const ordered = new MembersReply(long, integersMax);
+      yield* combine(job, combination, new Relay(long, ordered.add));
+      ordered.writeIntegers();
       return long;
     }
     const members = yield* runCombination(context, combination, steps);

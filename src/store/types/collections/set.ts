@@ -2,6 +2,8 @@
  * A set. A small one keeps the order in which members came; as long as all of them are integers, it keeps them in ascending
  * order, which is how Redis answers such a set.
  */
+
+import { compareBytes } from "../../../base/bytes/bytes.ts";
 import { exactInteger } from "../../../base/text/integer.ts";
 import type { CollectionParts } from "./collection.ts";
 import { NamedCollection } from "./named-collection.ts";
@@ -14,6 +16,21 @@ import {
   writeString,
 } from "./page.ts";
 import type { Root } from "./root.ts";
+
+const MINUS = 0x2d;
+/** Among more integers, halving is faster than the column of hashes. */
+const WALKED_COUNT_MAX = 96;
+
+/** Compares the integer that `page` shows with bytes[start, end), by their texts. */
+const compareIntegers = (page: Page, bytes: Uint8Array, start: number, end: number): number => {
+  const sign = page.bytes[page.from] === MINUS ? -1 : 1;
+  if (sign < 0 !== (bytes[start] === MINUS)) return sign;
+  const length = end - start;
+  return (
+    sign *
+    (page.to - page.from - length || compareBytes(page.bytes, page.from, bytes, start, length))
+  );
+};
 
 export class MemberSet extends NamedCollection {
   constructor(parts: CollectionParts) {
@@ -50,18 +67,25 @@ export class MemberSet extends NamedCollection {
   }
 
   has(bytes: Uint8Array, start: number, end: number): boolean {
+    const { page } = this;
+    if (this.root !== undefined || page.encoding !== 0 || page.count <= WALKED_COUNT_MAX)
+      return this.#select(bytes, start, end);
+    return this.#search(bytes, start, end) >= 0;
+  }
+
+  #select(bytes: Uint8Array, start: number, end: number): boolean {
     this.find(bytes, start, end);
     return this.index >= 0;
   }
 
   /** Adds the member bytes[start, end); whether it is new. */
   add(bytes: Uint8Array, start: number, end: number): boolean {
-    if (this.has(bytes, start, end)) return false;
+    if (this.#select(bytes, start, end)) return false;
     this.makeRoom(stringBytes(end - start));
     const value = this.encoding === 0 ? exactInteger(bytes, start, end) : undefined;
     if (value === undefined) this.addEncoding(EncodingFlag.NOT_INTEGERS);
     if (this.root !== undefined) this.#addLarge();
-    else this.insertName(value === undefined ? this.count : this.#placeOf(value), 0);
+    else this.insertName(value === undefined ? this.count : ~this.#search(bytes, start, end), 0);
     if (this.count > this.store.limits.setIntegers) this.addEncoding(EncodingFlag.LARGE);
     return true;
   }
@@ -72,22 +96,25 @@ export class MemberSet extends NamedCollection {
     this.root!.count = this.hashed.count;
   }
 
-  /** Where a new member of a small set of integers goes. */
-  #placeOf(value: number | bigint): number {
+  /** Returns the index of a member in a small set of integers, or the complement of the index that it would get. */
+  #search(bytes: Uint8Array, start: number, end: number): number {
     const { page } = this;
     let low = 0;
-    for (let high = page.count; low < high; ) {
-      const middle = (low + high) >>> 1;
+    let high = page.count;
+    // New members are mostly the largest.
+    for (let middle = high - 1; low < high; middle = (low + high) >>> 1) {
       page.readString(page.bodyAt(middle));
-      if (exactInteger(page.bytes, page.from, page.to)! < value) low = middle + 1;
+      const order = compareIntegers(page, bytes, start, end);
+      if (order === 0) return middle;
+      if (order < 0) low = middle + 1;
       else high = middle;
     }
-    return low;
+    return ~low;
   }
 
   /** Removes the member bytes[start, end); whether there was one. */
   remove(bytes: Uint8Array, start: number, end: number): boolean {
-    if (!this.has(bytes, start, end)) return false;
+    if (!this.#select(bytes, start, end)) return false;
     this.removePicked();
     return true;
   }
