@@ -197,8 +197,9 @@ export function* storeCombination(
 ): Steps {
   function* steps(job: Job) {
     yield* job.reserve(resultSizeMax(combination) * ELEMENT_BYTES);
-    const builder = new NamedBuilder(job, content, combination.aggregate);
-    if (combination.operation === "union") yield* concatenate(job, combination, builder);
+    const isUnion = combination.operation === "union";
+    const builder = new NamedBuilder(job, content, isUnion ? combination.aggregate : undefined);
+    if (isUnion) yield* concatenate(job, combination, builder);
     else yield* probe(job, combination, builder);
     return yield* builder.finish();
   }

@@ -3,10 +3,8 @@
  * themselves or by the values of other keys.
  */
 
-import { KEY_BYTES_MAX } from "../../base/record/record.ts";
 import { CommandError } from "../../base/reply-errors.ts";
-import { parseDouble } from "../../base/text/double.ts";
-import { integerAt } from "../../base/text/integer.ts";
+import { doubleAt } from "../../base/text/double.ts";
 import { integerArgument, isWord, SYNTAX_ERROR } from "../../execution/arguments.ts";
 import { shardedCluster } from "../../execution/cluster-context.ts";
 import type { CommandContext, Handler, Handlers } from "../../execution/handler.ts";
@@ -31,19 +29,17 @@ import {
   sourceAt,
 } from "../shared/job-sources.ts";
 import { jobSteps, keyAt, LongReply } from "../shared/long-replies.ts";
+import { SortLookups, STAR } from "./sort-lookups.ts";
 
 const NOT_NUMBERS = new CommandError("ERR One or more scores can't be converted into double");
 const BY_IN_CLUSTER = "ERR BY option of SORT denied in cluster mode.";
 const GET_IN_CLUSTER = "ERR GET option of SORT denied in cluster mode.";
 const BY_DENIED = "ERR BY option of SORT denied due to insufficient ACL permissions.";
 const GET_DENIED = "ERR GET option of SORT denied due to insufficient ACL permissions.";
-const STAR = 0x2a;
 const CONTENTS = [PageContent.LIST, PageContent.SET, PageContent.SORTED_SET];
 const NO_BYTES = Buffer.alloc(0);
 /** So many bytes of a text are compared as one number. */
 const ORDER_BYTES = 6;
-/** Bytes of elements whose GET patterns are looked up together. */
-const LOOKUP_BYTES = 32 * 1024;
 /** Each write of the server is compared with the prefixes. With more patterns the job guards all keys. */
 const PREFIXES_MAX = 256;
 
@@ -136,30 +132,6 @@ const optionsOf = (context: CommandContext, mayStore: boolean): Options | string
   return options;
 };
 
-/** Returns the value that a pattern names for an element: `weight_*`, `object_*->field`, or `#`, the element itself. */
-const valueFor = (store: Store, pattern: Buffer, element: Buffer): Buffer | undefined => {
-  if (pattern.length === 1 && pattern[0] === 0x23) return element;
-  const star = pattern.indexOf(STAR);
-  if (star < 0) return undefined;
-  const arrow = pattern.indexOf("->", star + 1);
-  const hasField = arrow >= 0 && arrow + 2 < pattern.length;
-  const end = hasField ? arrow : pattern.length;
-  const key = Buffer.concat([pattern.subarray(0, star), element, pattern.subarray(star + 1, end)]);
-  if (key.length > KEY_BYTES_MAX) return undefined;
-  store.select(key, 0, key.length);
-  if (!store.findAny()) return undefined;
-  const content = store.collectionContent;
-  if (!hasField) return content === 0 ? store.strings.copy() : undefined;
-  if (content !== PageContent.HASH) return undefined;
-  const hash = store.collections.hash();
-  const field = pattern.subarray(arrow + 2);
-  if (!hash.select(field, 0, field.length)) return undefined;
-  return Buffer.from(hash.valueBytes.subarray(hash.valueFrom, hash.valueTo));
-};
-
-const copyOfName = ({ bytes, from, to }: JobElement): Buffer =>
-  Buffer.from(bytes.subarray(from, to));
-
 /** Returns the number by which a text is sorted first. */
 const orderOf = (bytes: Uint8Array, from: number, to: number, isAlphabetic: boolean): number => {
   if (isAlphabetic) {
@@ -168,10 +140,8 @@ const orderOf = (bytes: Uint8Array, from: number, to: number, isAlphabetic: bool
       order = order * 256 + (at < to ? bytes[at]! : 0);
     return order;
   }
-  const integer = integerAt(bytes, from, to);
-  if (Number.isSafeInteger(integer)) return integer;
-  const weight = parseDouble(Buffer.from(bytes.subarray(from, to)).toString("latin1"));
-  if (weight === undefined) throw NOT_NUMBERS;
+  const weight = doubleAt(bytes as Buffer, from, to);
+  if (Number.isNaN(weight)) throw NOT_NUMBERS;
   return weight;
 };
 
@@ -189,67 +159,22 @@ function* sorted(
     entry.order = orderOf(bytes, from, to, isAlphabetic);
     sorter.add(entry.setValue(bytes, from, to));
   };
-  const addWeighed = (element: Buffer): void => {
-    const text = valueFor(store, by!, element);
+  const addWeighed = ({ bytes, from, to }: JobElement, text: JobElement | undefined): void => {
     const missing = isAlphabetic ? -1 : 0;
-    entry.order = text === undefined ? missing : orderOf(text, 0, text.length, isAlphabetic);
-    const name = (isAlphabetic && text) || NO_BYTES;
-    sorter.add(entry.setName(name, 0, name.length).setValue(element, 0, element.length));
+    entry.order = text ? orderOf(text.bytes, text.from, text.to, isAlphabetic) : missing;
+    if (isAlphabetic && text) entry.setName(text.bytes, text.from, text.to);
+    else entry.setName(NO_BYTES, 0, 0);
+    sorter.add(entry.setValue(bytes, from, to));
   };
-  const input =
-    by === undefined ? new Relay(sorter, addPlain) : new Lookups(job, sorter, addWeighed);
-  yield* readSource(job, source, input);
-  yield* input.flush();
+  const lookups = by && new SortLookups(job, store, [by], sorter, addWeighed);
+  yield* readSource(job, source, lookups ?? new Relay(sorter, addPlain));
+  if (lookups) yield* lookups.flush();
   const element = new JobElement();
   let rank = 0;
   const pass = ({ valueBytes, valueFrom, valueTo }: JobElement): void => {
     if (rank++ >= range.from) sink.add(element.setName(valueBytes, valueFrom, valueTo));
   };
   yield* sorter.drain(new Relay(sink, pass), range.to);
-}
-
-/** Gathers elements, and hands each, once a pattern, to a function that looks up another key and then fills `outlet`. */
-class Lookups implements ElementSink {
-  readonly #job: Job;
-  readonly #outlet: Outlet;
-  readonly #lookUp: (element: Buffer, pattern: number) => void;
-  readonly #patternCount: number;
-  readonly #elements: Buffer[] = [];
-  #bytes = 0;
-
-  constructor(
-    job: Job,
-    outlet: Outlet,
-    lookUp: (element: Buffer, pattern: number) => void,
-    patternCount = 1,
-  ) {
-    this.#patternCount = patternCount;
-    this.#job = job;
-    this.#outlet = outlet;
-    this.#lookUp = lookUp;
-  }
-
-  get isFull(): boolean {
-    return this.#bytes >= LOOKUP_BYTES;
-  }
-
-  add(element: JobElement): void {
-    this.#elements.push(copyOfName(element));
-    this.#bytes += element.encodedBytesMax;
-  }
-
-  flush(): Steps {
-    const elements = this.#elements.splice(0);
-    this.#bytes = 0;
-    const visit = (_: unknown, index: number): void => {
-      this.#job.parts.collections.release();
-      this.#lookUp(elements[Math.floor(index / this.#patternCount)]!, index % this.#patternCount);
-    };
-    return this.#job.each(
-      { from: 0, to: elements.length * this.#patternCount, open: () => undefined, visit },
-      this.#outlet,
-    );
-  }
 }
 
 /** Passes on the elements that LIMIT chooses, in the order that the options ask for. */
@@ -278,12 +203,7 @@ function* values(job: Job, sorting: Sorting, outlet: Outlet, output: Output): St
   const { store, source, options } = sorting;
   yield* job.reserve(source.size * ELEMENT_BYTES);
   if (options.get.length === 0) return yield* chosen(job, sorting, new Relay(outlet, output));
-  const shown = new JobElement();
-  const lookUp = (element: Buffer, pattern: number): void => {
-    const value = valueFor(store, options.get[pattern]!, element);
-    output(value && shown.setName(value, 0, value.length));
-  };
-  const lookups = new Lookups(job, outlet, lookUp, options.get.length);
+  const lookups = new SortLookups(job, store, options.get, outlet, (_, value) => output(value));
   yield* chosen(job, sorting, lookups);
   yield* lookups.flush();
 }

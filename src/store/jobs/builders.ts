@@ -11,6 +11,7 @@
 import { ANY_SIZE_FORMAT } from "../../base/record/formats.ts";
 import { orderHash } from "../../base/record/order-hash.ts";
 import { exactInteger } from "../../base/text/integer.ts";
+import { PACKED_BYTES_MAX } from "../types/collections/collection.ts";
 import type { Collections } from "../types/collections/collections.ts";
 import { EncodingFlag, PageContent } from "../types/collections/page.ts";
 import { encodeRoot, newRoot, type Root } from "../types/collections/root.ts";
@@ -20,7 +21,7 @@ import { type ElementSink, type JobElement, Relay } from "./element.ts";
 import { ElementQueue } from "./element-queue.ts";
 import { ElementSorter } from "./element-sorter.ts";
 import { bothOutlets, type Job, type Steps } from "./job.ts";
-import { HashedWriter, hashedBodyBytes, OrderedWriter } from "./page-writers.ts";
+import { COLUMN_BYTES, HashedWriter, hashedBodyBytes, OrderedWriter } from "./page-writers.ts";
 import { StagedParts } from "./staged-parts.ts";
 
 export interface BuiltCollection {
@@ -159,7 +160,7 @@ export class NamedBuilder extends DistinctNames implements CollectionBuilder {
   #earliestExpiry = Infinity;
   #longStarts: LongStarts | undefined = undefined;
 
-  constructor(job: Job, content: PageContent, merge: ScoreMerge = (before) => before) {
+  constructor(job: Job, content: PageContent, merge?: ScoreMerge) {
     super(job, merge);
     this.#job = job;
     this.#content = content;
@@ -173,7 +174,9 @@ export class NamedBuilder extends DistinctNames implements CollectionBuilder {
       distinct.add(element);
     };
     yield* this.drain(new Relay(distinct, measure));
-    if (!this.areSorted || areFew(distinct)) return builtOfFew(this.#job, this.#content, distinct);
+    if (areFew(distinct) && this.#bodyBytes + COLUMN_BYTES * distinct.count <= PACKED_BYTES_MAX)
+      return builtOfFew(this.#job, this.#content, distinct);
+    const byHash = this.areSorted ? distinct : this.#sortFew(distinct);
     const root = newRoot(this.#content, this.#encodingOf(distinct.count), this.seed);
     root.count = distinct.count;
     const parts = new StagedParts(this.#job);
@@ -189,23 +192,29 @@ export class NamedBuilder extends DistinctNames implements CollectionBuilder {
         this.#longStarts?.shorten(element);
         byScore.add(orderByScore(element));
       };
-      yield* distinct.drain(new Relay(bothOutlets(parts, byScore), add));
+      yield* byHash.drain(new Relay(bothOutlets(parts, byScore), add));
       yield* byScore.drain(new Relay(parts, (element) => ordered.addToSortedSet(element)));
       ordered.finish();
     } else if (this.#earliestExpiry < Infinity) {
       root.earliestExpiry = this.#earliestExpiry;
-      const byExpiry = yield* this.#writeExpiring(distinct, hashed, parts);
+      const byExpiry = yield* this.#writeExpiring(byHash, hashed, parts);
       const ordered = new OrderedWriter(parts, root);
       yield* byExpiry.drain(new Relay(parts, (element) => ordered.addToExpiries(element)));
       ordered.finish();
-    } else yield* distinct.drain(new Relay(parts, (element) => hashed.add(element)));
+    } else yield* byHash.drain(new Relay(parts, (element) => hashed.add(element)));
     hashed.finish();
     return yield* builtOfPages(parts, root);
   }
 
+  #sortFew(few: ElementQueue): ElementSorter {
+    const sorter = new ElementSorter(this.#job);
+    few.visit((element) => sorter.add(this.orderByHash(element)));
+    return sorter;
+  }
+
   /** Writes the fields of a hash. Returns those that expire, by their expiry, with their names as the pages hold them. */
   *#writeExpiring(
-    fields: ElementQueue,
+    fields: ElementQueue | ElementSorter,
     hashed: HashedWriter,
     parts: StagedParts,
   ): Steps<ElementSorter> {

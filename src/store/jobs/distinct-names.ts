@@ -24,7 +24,7 @@ const nameOf = ({ bytes, from, to }: JobElement): string =>
 
 export class DistinctNames implements ElementSink {
   readonly #job: Job;
-  readonly #merge: ScoreMerge;
+  readonly #merge: ScoreMerge | undefined;
   /** The first elements. */
   readonly #few: ElementQueue;
   /** Undefined while there are few. */
@@ -32,7 +32,8 @@ export class DistinctNames implements ElementSink {
   /** Seed of the names' hash, for the root. Clients must not know which names share a page. */
   readonly seed: number;
 
-  constructor(job: Job, merge: ScoreMerge) {
+  /** Without `merge`, no name may come twice. */
+  constructor(job: Job, merge: ScoreMerge | undefined) {
     const { salt, secret } = job.parts.records;
     this.#job = job;
     this.#merge = merge;
@@ -51,9 +52,7 @@ export class DistinctNames implements ElementSink {
 
   add(element: JobElement): void {
     if (this.#sorter !== undefined) {
-      const { bytes, from, to } = element;
-      element.order = reverseBits(orderHash(bytes, from, to, this.seed, ~this.seed));
-      this.#sorter.add(element);
+      this.#sorter.add(this.orderByHash(element));
       return;
     }
     this.#few.add(element);
@@ -62,21 +61,29 @@ export class DistinctNames implements ElementSink {
     this.#few.visit((each) => this.add(each));
   }
 
+  protected orderByHash(element: JobElement): JobElement {
+    const { bytes, from, to } = element;
+    element.order = reverseBits(orderHash(bytes, from, to, this.seed, ~this.seed));
+    return element;
+  }
+
   flush(): Steps {
     return this.#sorter!.flush();
   }
 
   /** Passes on one element for each name. */
   *drain(sink: ElementSink): Steps {
+    const merge = this.#merge;
+    if (merge === undefined) return yield* (this.#sorter ?? this.#few).drain(sink);
     if (this.#sorter === undefined) {
-      this.#drainFew(sink);
+      this.#drainFew(sink, merge);
       return;
     }
     const kept = new KeptElement();
     let last: JobElement | undefined;
     const add = (element: JobElement): void => {
       if (last?.order === element.order && last.compareNames(element) === 0) {
-        last.score = this.#merge(last.score, element.score);
+        last.score = merge(last.score, element.score);
         return;
       }
       if (last !== undefined) sink.add(last);
@@ -86,13 +93,13 @@ export class DistinctNames implements ElementSink {
     sink.add(last!);
   }
 
-  #drainFew(sink: ElementSink): void {
+  #drainFew(sink: ElementSink, merge: ScoreMerge): void {
     const scores = new Map<string, number>();
     const names: string[] = [];
     this.#few.visit((element) => {
       const name = nameOf(element);
       const before = scores.get(name);
-      scores.set(name, before === undefined ? element.score : this.#merge(before, element.score));
+      scores.set(name, before === undefined ? element.score : merge(before, element.score));
       names.push(name);
     });
     let index = 0;

@@ -1,15 +1,19 @@
 /**
  * Sorts any number of elements in short steps. Some thousands at a time are sorted into a run, which is a queue. The runs are
- * then merged, with one block of each in memory. Equal elements keep their order.
+ * then merged, with one block of each in memory; a single one needs no queue. Equal elements keep their order.
  */
+
+import { compareBytes, copyFewBytes } from "../../base/bytes/bytes.ts";
 import { mergeSort } from "../../base/bytes/merge-sort.ts";
 import { countWork } from "../../base/progress.ts";
-import { type ElementSink, JobElement } from "./element.ts";
+import { type ElementSink, JobElement, Relay } from "./element.ts";
 import { ElementQueue } from "./element-queue.ts";
-import type { Job, Steps } from "./job.ts";
+import { type Job, NO_OUTLET, type Steps } from "./job.ts";
 
 const RUN_ELEMENTS_MAX = 8192;
 const RUN_BYTES_MAX = 1 << 20;
+/** Memory of an element beside its name and value. */
+const COLUMN_BYTES = 32;
 const SLICE_ELEMENTS = 2048;
 /** Buckets up to this length are sorted by insertion. */
 const SHORT_BUCKET_MAX = 16;
@@ -23,14 +27,14 @@ export class ElementSorter implements ElementSink {
   readonly #job: Job;
   readonly #direction: 1 | -1;
   #runs: ElementQueue[] = [];
-  /** Elements that are in no run yet. */
+  /** Elements that are in no run yet. Element i has a name up to bounds[2i + 1], and then a value up to bounds[2i + 2]. */
   #bytes: Buffer = Buffer.alloc(0);
   #length = 0;
   #pending = 0;
-  readonly #offsets: number[] = [];
+  readonly #bounds = [0];
   readonly #orders: number[] = [];
-  readonly #one = new JobElement();
-  readonly #other = new JobElement();
+  readonly #scores: number[] = [];
+  readonly #shown = new JobElement();
 
   constructor(job: Job, isDescending = false) {
     this.#job = job;
@@ -42,14 +46,30 @@ export class ElementSorter implements ElementSink {
   }
 
   add(element: JobElement): void {
-    const needed = this.#length + element.encodedBytesMax;
-    if (needed > this.#bytes.length) this.#bytes = this.#job.grow(this.#bytes, needed);
-    this.#offsets[this.#pending] = this.#length;
-    this.#orders[this.#pending++] = element.order;
-    this.#length = element.encode(this.#bytes, this.#length);
+    const { from, to, valueFrom, valueTo } = element;
+    const nameEnd = this.#length + to - from;
+    const end = nameEnd + valueTo - valueFrom;
+    if (end > this.#bytes.length) this.#bytes = this.#job.grow(this.#bytes, end);
+    countWork(1);
+    copyFewBytes(element.bytes, from, to, this.#bytes, this.#length);
+    copyFewBytes(element.valueBytes, valueFrom, valueTo, this.#bytes, nameEnd);
+    const index = this.#pending++;
+    if (index === this.#orders.length) this.#job.use(COLUMN_BYTES);
+    this.#bounds[2 * index + 1] = nameEnd;
+    this.#bounds[2 * index + 2] = end;
+    this.#orders[index] = element.order;
+    this.#scores[index] = element.score;
+    this.#length = end;
   }
 
   *flush(): Steps {
+    const run = new ElementQueue(this.#job);
+    yield* this.#drainPending(new Relay(NO_OUTLET, (element) => run.add(element)), Infinity);
+    this.#runs.push(run);
+    yield* run.flush();
+  }
+
+  *#drainPending(sink: ElementSink, countMax: number): Steps {
     const { indexes, ends } = intoBuckets(this.#orders, this.#pending, this.#direction);
     const compare = (a: number, b: number): number => this.#direction * this.#compare(a, b);
     for (const [start, end] of sortShortBuckets(indexes, ends, compare)) {
@@ -60,34 +80,47 @@ export class ElementSorter implements ElementSink {
       }
       if (end - start > SLICE_ELEMENTS) mergeSort(indexes.subarray(start, end), compare);
     }
-    yield;
-    const run = this.#runOf(indexes);
-    this.#runs.push(run);
-    yield* run.flush();
-  }
-
-  #runOf(indexes: Uint32Array): ElementQueue {
-    const run = new ElementQueue(this.#job);
-    for (let at = 0; at < indexes.length; at++) {
-      countWork(1);
-      this.#one.decode(this.#bytes, this.#offsets[indexes[at]!]!);
-      run.add(this.#one);
+    const count = Math.min(countMax, indexes.length);
+    for (let at = 0; at < count; at++) {
+      if (at % MERGED_PER_STEP === 0) yield;
+      sink.add(this.#show(indexes[at]!));
+      if (sink.isFull) yield* sink.flush();
     }
     this.#pending = 0;
     this.#length = 0;
-    return run;
+  }
+
+  #show(index: number): JobElement {
+    const bounds = this.#bounds;
+    const nameEnd = bounds[2 * index + 1]!;
+    countWork(1);
+    this.#shown.order = this.#orders[index]!;
+    this.#shown.score = this.#scores[index]!;
+    return this.#shown
+      .setName(this.#bytes, bounds[2 * index]!, nameEnd)
+      .setValue(this.#bytes, nameEnd, bounds[2 * index + 2]!);
   }
 
   #compare(a: number, b: number): number {
     const orders = this.#orders;
     if (orders[a] !== orders[b]) return orders[a]! < orders[b]! ? -1 : 1;
-    this.#one.decode(this.#bytes, this.#offsets[a]!);
-    this.#other.decode(this.#bytes, this.#offsets[b]!);
-    return this.#one.compare(this.#other);
+    return this.#compareStrings(2 * a, 2 * b) || this.#compareStrings(2 * a + 1, 2 * b + 1);
+  }
+
+  /** Compares the names or values that begin at two bounds. */
+  #compareStrings(a: number, b: number): number {
+    const bounds = this.#bounds;
+    const aBytes = bounds[a + 1]! - bounds[a]!;
+    const bBytes = bounds[b + 1]! - bounds[b]!;
+    const common = Math.min(aBytes, bBytes);
+    return (
+      compareBytes(this.#bytes, bounds[a]!, this.#bytes, bounds[b]!, common) || aBytes - bBytes
+    );
   }
 
   /** Passes the elements on in order: all, or the first `countMax`. */
   *drain(sink: ElementSink, countMax = Infinity): Steps {
+    if (this.#runs.length === 0) return yield* this.#drainPending(sink, countMax);
     yield* this.flush();
     for (let groups = this.#groups(); groups.length > 1; groups = this.#groups()) {
       this.#runs = [];

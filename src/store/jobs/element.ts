@@ -5,7 +5,7 @@
  *
  * A million elements as objects would take ten times the memory, and the collector would stop all clients to walk them.
  */
-import { compareBytes, copyBytes } from "../../base/bytes/bytes.ts";
+import { compareBytes, copyFewBytes } from "../../base/bytes/bytes.ts";
 import { readVarint, varintEnd, writeVarint } from "../../base/bytes/varint.ts";
 import { countWork } from "../../base/progress.ts";
 import { scoreAt, writeScore } from "../types/collections/page.ts";
@@ -62,9 +62,9 @@ export class JobElement {
     at = writeVarint(target, at, 2 * nameBytes + (hasScore ? 1 : 0));
     at = writeVarint(target, at, valueBytes);
     if (hasScore) at = writeScore(target, at, this.score);
-    copyBytes(this.bytes, this.from, this.to, target, at);
+    copyFewBytes(this.bytes, this.from, this.to, target, at);
     at += nameBytes;
-    if (valueBytes > 0) copyBytes(this.valueBytes, this.valueFrom, this.valueTo, target, at);
+    if (valueBytes > 0) copyFewBytes(this.valueBytes, this.valueFrom, this.valueTo, target, at);
     return at + valueBytes;
   }
 
@@ -110,11 +110,16 @@ export class KeptElement {
   #bytes = NO_BYTES;
 
   keep(element: JobElement): JobElement {
-    const needed = element.encodedBytesMax;
-    if (needed > this.#bytes.length) this.#bytes = Buffer.allocUnsafe(needed + (needed >>> 2));
-    element.encode(this.#bytes, 0);
-    this.element.decode(this.#bytes, 0);
-    return this.element;
+    const { from, to, valueFrom, valueTo } = element;
+    const nameEnd = to - from;
+    const end = nameEnd + valueTo - valueFrom;
+    if (end > this.#bytes.length) this.#bytes = Buffer.allocUnsafe(end + (end >>> 2));
+    countWork(1);
+    copyFewBytes(element.bytes, from, to, this.#bytes, 0);
+    copyFewBytes(element.valueBytes, valueFrom, valueTo, this.#bytes, nameEnd);
+    this.element.order = element.order;
+    this.element.score = element.score;
+    return this.element.setName(this.#bytes, 0, nameEnd).setValue(this.#bytes, nameEnd, end);
   }
 }
 

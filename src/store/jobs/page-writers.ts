@@ -3,7 +3,7 @@
  * members one by one would log a page for each. The formats are those of store/collections.
  */
 
-import { copyBytes } from "../../base/bytes/bytes.ts";
+import { copyBytes, copyFewBytes } from "../../base/bytes/bytes.ts";
 import { writeVarint } from "../../base/bytes/varint.ts";
 import { CHUNK_BYTES } from "../../base/record/record.ts";
 import { TIME_BYTES } from "../types/collections/field-expiries.ts";
@@ -50,7 +50,8 @@ const ORDERED_BYTES = LEAF_BYTES - (LEAF_BYTES >> 3);
 const HASHED_BODY_BYTES = 224;
 /** Longer elements have a page each on average, so that no page overflows. */
 const LONG_BODY_BYTES = 512;
-const COLUMN_BYTES = 3;
+/** Bytes of an element in the columns of a page. */
+export const COLUMN_BYTES = 3;
 
 /** A page that is being filled. */
 class OpenPage {
@@ -229,7 +230,7 @@ export class OrderedWriter extends PageWriter {
     leaf.bytes.writeDoubleBE(order, at);
     if (order >= 0) leaf.bytes[at]! |= 0x80;
     else for (let i = at; i < at + SCORE_BYTES; i++) leaf.bytes[i]! ^= 0xff;
-    copyBytes(bytes, from, end, leaf.bytes, at + SCORE_BYTES);
+    copyFewBytes(bytes, from, end, leaf.bytes, at + SCORE_BYTES);
     if (leaf.below === 1)
       leaf.key = { bytes: Buffer.from(leaf.bytes.subarray(at, at + length)), isCut };
   }
