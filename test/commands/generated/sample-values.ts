@@ -3,14 +3,7 @@
  * Elements are named m1, m2, …; streams have the group g, whose consumer c has read half of the entries.
  */
 import type { CommandSpec } from "../../../src/execution/table/command-table.ts";
-import {
-  askEach,
-  askValue,
-  encodeRequest,
-  nextValue,
-  RawConnection,
-  type ReplyValue,
-} from "../../support/raw-connection.ts";
+import { askEach, askValue, RawConnection, type ReplyValue } from "../../support/raw-connection.ts";
 import {
   FIRST_KEY,
   LIBRARIES,
