@@ -201,7 +201,7 @@ export function secureManifest(fileSystem: FileSystem, directory: string, id: nu
   fileSystem.syncDirectory(directory);
 }
 
-/** The manifest in use: appends edits, and starts a new file when this one grows long. */
+/** The manifest in use: appends edits, and starts a new file when this one grows long and the disk has room. */
 export class Manifest {
   readonly #fileSystem: FileSystem;
   readonly #directory: string;
@@ -299,7 +299,7 @@ export class Manifest {
 
   /** Resolves once the edit, which led to `state`, is on stable storage. One call at a time. */
   async append(edit: VersionEdit, state: VersionState): Promise<void> {
-    if (this.#bytes > this.#rollBytes) {
+    if (this.isKept || (this.#bytes > this.#rollBytes && this.hasRoomFor(edit, state))) {
       await this.#roll(state);
       return;
     }
