@@ -2,6 +2,7 @@ import { afterEach, describe, expect, test } from "bun:test";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { DiskFileSystem, type FileSystem } from "../../src/base/disk/file-system.ts";
+import { Cached } from "../../src/base/disk/page-cache.ts";
 import { CorruptionError } from "../../src/base/errors.ts";
 import { RecordType } from "../../src/base/record/record.ts";
 import { STORED_SLOT_COUNT } from "../../src/base/slots/database.ts";
@@ -10,6 +11,7 @@ import type { FoundKeys } from "../../src/lsm/keys/found-keys.ts";
 import { RecordView } from "../../src/lsm/keys/order-key.ts";
 import { Lsm } from "../../src/lsm/lsm.ts";
 import { FindStatus } from "../../src/lsm/table/table-reader.ts";
+import { tablePath } from "../../src/lsm/table/table-writer.ts";
 import type { LsmTuning } from "../../src/lsm/tuning.ts";
 import { ExecutorPool } from "../../src/lsm/worker/executor-pool.ts";
 import {
@@ -55,10 +57,17 @@ interface OpenOptions {
   readonly tuning?: Partial<LsmTuning>;
 }
 
+/** Reads wait for the disk, so that get() and scan() do not depend on the kernel's page cache. */
+class WaitingDisk extends DiskFileSystem {
+  override open(...values: Parameters<DiskFileSystem["open"]>) {
+    return Object.assign(super.open(...values), { readCached: () => Cached.UNKNOWN });
+  }
+}
+
 function open(directory: string, options: OpenOptions = {}): Opened {
   const errors: Error[] = [];
   const clock = { ms: 1_000_000 };
-  const fileSystem = options.fileSystem ?? new DiskFileSystem();
+  const fileSystem = options.fileSystem ?? new WaitingDisk();
   const lsm = Lsm.open({
     fileSystem,
     directory,
@@ -467,6 +476,12 @@ describe("Lsm", () => {
     fill(arena, 0, 1500, "a");
     await lsm.flush([arena.source()], NO_DELTAS);
     expect(await lsm.compactFully()).toBe("ok");
+    // The kernel may do this at any time.
+    for (const { id } of lsm.tables) {
+      const file = new DiskFileSystem().open(tablePath(directory, id), "read");
+      file.dropCached?.();
+      file.close();
+    }
     expect([scan(lsm).length, started, errors]).toEqual([1500, 3, []]);
     await lsm.close();
     expect(new DiskFileSystem().list(directory)).toHaveLength(lsm.tables.length + 2);
