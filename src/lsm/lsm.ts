@@ -271,6 +271,10 @@ export class Lsm {
     };
   }
 
+  get levels(): VersionState["levels"] {
+    return this.#tables.state.levels;
+  }
+
   /** All tables. */
   get tables(): readonly TableMeta[] {
     return joined(this.#tables.state.levels);

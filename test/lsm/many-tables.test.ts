@@ -10,6 +10,7 @@ import { applyEdit, EMPTY_STATE } from "../../src/lsm/manifest/version-edit.ts";
 import { DEFAULT_TUNING } from "../../src/lsm/tuning.ts";
 import { InlineExecutor } from "../../src/lsm/worker/storage-executor.ts";
 import { SentLevels } from "../../src/lsm/worker/storage-message.ts";
+import { Scrub } from "../../src/store/upkeep/scrub.ts";
 import { SimRandom } from "../sim/random.ts";
 import { ArenaBuilder, queryOf } from "../support/arena.ts";
 import { MemoryFileSystem } from "../support/memory-file-system.ts";
@@ -46,6 +47,31 @@ test("a flush, a merge, a look and INFO read few of 2,000 tables on the event lo
   }
   expect(lsm.info.levels[6].tables).toBe(1998);
   expect(read.size).toBeWithin(1, 400);
+  await lsm.close();
+});
+
+test("a step of the scrub reads few of 600 tables, and a round verifies each once", async () => {
+  const fileSystem = new MemoryFileSystem();
+  const executor = new InlineExecutor(fileSystem);
+  const lsm = openManyTables({ fileSystem, directory: "/store/tables", executor }, 600);
+  const ids = lsm.tables.map(({ id }) => id);
+  const verified = [];
+  spyOn(lsm.corruption, "scrub").mockImplementation(({ id }) => verified.push(id));
+  const options = { fileSystem, directory: "/store", clock: { wallMs: () => 1000 } };
+  const scrub = new Scrub({ lsm, options, identity: { mend: () => false } });
+  const read = watch(lsm.tables);
+  for (let round = 0; round < 2; round++) {
+    scrub.start();
+    for (let step = 0; step < 300; step++) {
+      read.clear();
+      scrub.tick();
+    }
+    expect(read.size).toBeWithin(1, 150);
+    expect(scrub.progress).toBeCloseTo(0.5, 1);
+    for (let step = 300; step <= 600; step++) scrub.tick();
+    expect([scrub.isRequested, verified.splice(0)]).toEqual([false, ids]);
+    await lsm.corruption.running;
+  }
   await lsm.close();
 });
 

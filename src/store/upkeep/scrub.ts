@@ -10,7 +10,8 @@
 
 import { readSmallFile, writeSmallFile } from "../../base/disk/whole-files.ts";
 import { DiskError } from "../../base/errors.ts";
-import type { TableMeta } from "../../lsm/manifest/version-edit.ts";
+import { LevelSummary } from "../../lsm/manifest/level-pieces.ts";
+import { listsAround, type TableMeta } from "../../lsm/manifest/version-edit.ts";
 import type { StoreParts } from "../store-parts.ts";
 
 export const SCRUB_FILE = "SCRUB";
@@ -24,6 +25,23 @@ const DUE_BYTES_MAX = 256 * 1024 * 1024;
 const REQUESTED_BYTES_PER_SECOND = 64 * 1024 * 1024;
 const SAVE_SECONDS = 60;
 
+/** Tables that a round still has to read: the one with the lowest id, and the bytes of all. */
+interface LeftTables {
+  readonly first: TableMeta | undefined;
+  readonly bytes: number;
+}
+
+function combine(parts: readonly LeftTables[]): LeftTables {
+  let first: TableMeta | undefined;
+  let bytes = 0;
+  for (const part of parts) {
+    if (part.first !== undefined && (first === undefined || part.first.id < first.id))
+      first = part.first;
+    bytes += part.bytes;
+  }
+  return { first, bytes };
+}
+
 export class Scrub {
   readonly #parts: Pick<StoreParts, "identity" | "lsm" | "options">;
   readonly #path: string;
@@ -31,6 +49,11 @@ export class Scrub {
   #offset = 0;
   /** 0 between two rounds. */
   #lastId = 0;
+  #roundCount = 0;
+  readonly #left = new LevelSummary<TableMeta, LeftTables>((piece) => {
+    const tables = piece.filter(({ id }) => id >= this.#tableId && id <= this.#lastId);
+    return combine(tables.map((first) => ({ first, bytes: first.bytes })));
+  }, combine);
   #dueBytes = 0;
   #seconds = 0;
   #steppedAt = 0;
@@ -81,12 +104,16 @@ export class Scrub {
 
   #step(): void {
     const { identity, lsm, options } = this.#parts;
-    const { tables, corruption } = lsm;
+    const { levels, corruption } = lsm;
     if (!corruption.isIdle) return;
     this.#steppedAt = this.#seconds;
-    this.#lastId ||= tables.reduce((last, { id }) => Math.max(last, id), 0);
-    const left = tables.filter(({ id }) => id >= this.#tableId && id <= this.#lastId);
-    if (left.length === 0) {
+    if (this.#lastId === 0) {
+      this.#lastId = lsm.tables.reduce((last, { id }) => Math.max(last, id), 0);
+      this.#roundCount++;
+    }
+    const left = combine(levels.map((level) => this.#left.of(level, this.#roundCount)));
+    const table = left.first;
+    if (table === undefined) {
       this.#tableId = this.#offset = this.#lastId = this.progress = 0;
       this.isRequested = false;
       this.lastRoundTime = Math.floor(options.clock.wallMs() / 1000);
@@ -95,9 +122,9 @@ export class Scrub {
       ifDiskAllows(() => identity.mend() && corruption.noteRepair("IDENTITY", options.directory));
       return;
     }
-    const table = left.reduce((first, each) => (each.id < first.id ? each : first));
     const end = this.#read(table);
-    this.progress = 1 - left.reduce((sum, { bytes }) => sum + bytes, -end) / lsm.bytes;
+    this.#left.forget(listsAround(levels, [table.minPosition]));
+    this.progress = 1 - (left.bytes - end) / lsm.bytes;
     if (this.#seconds - this.#savedAt >= SAVE_SECONDS) this.#save();
     if (end === table.bytes) void corruption.running?.then(() => this.#step());
   }
