@@ -11,8 +11,8 @@
  * shows where a run starts. Deleted frames are committed, so no truncation ever makes it wrong. A log that has never
  * left epoch 0, as of a node by itself, has no such file.
  *
- * Only the newest KEPT_RUNS runs of deleted frames are kept. The frames before them count as epoch 0. They are committed, and no
- * log can be continued from there: a node that is so far behind needs a copy.
+ * From epoch EPOCH_RUNS_MAX on, only the newest KEPT_RUNS runs of deleted frames are kept. The frames before them count as epoch 0.
+ * They are committed, and no log can be continued from there: a node that is so far behind needs a copy.
  *
  *   {"format":1,"runs":[[epoch,first],…],"checksum":"<XXH64 of the text of runs, 16 hex digits>"}
  */
@@ -37,10 +37,14 @@ const schema = z.strictObject({
   checksum: z.string(),
 });
 
+/** What a peer's table may have. Earlier versions send all their runs. */
+export const EPOCH_RUNS_MAX = 65_536;
 export const KEPT_RUNS = 4096;
 
 /** Returns the runs with at most KEPT_RUNS that start before frame `end`, after one of epoch 0 for all older ones. */
 export function recentRuns(runs: readonly EpochRun[], end = Number.POSITIVE_INFINITY): EpochRun[] {
+  // A claimant before version 0.11.0 halts if its epoch is forgotten. So all runs stay while they surely fit a message.
+  if ((runs.at(-1)?.epoch ?? 0) < EPOCH_RUNS_MAX) return [...runs];
   const oldCount = runs.findLastIndex((run) => run.first < end) + 1 - KEPT_RUNS;
   return oldCount > 1 ? runs.toSpliced(0, oldCount, { epoch: 0, first: 1 }) : [...runs];
 }

@@ -235,7 +235,7 @@ describe("the log's old files", () => {
     const from = await flushed();
     const { log, fileSystem } = from;
     from.arenas = Number.POSITIVE_INFINITY;
-    for (let epoch = 10; epoch <= 6000; epoch++) {
+    for (let epoch = 60_010; epoch <= 66_600; epoch++) {
       from.begin(epoch);
       if (epoch % 300 !== 0) continue;
       await log.sync();

@@ -16,7 +16,7 @@
 
 import { assert } from "../../base/assert.ts";
 import { varintBytes, writeVarint } from "../../base/bytes/varint.ts";
-import { type EpochRun, KEPT_RUNS, recentRuns } from "../../wal/epoch-runs.ts";
+import { EPOCH_RUNS_MAX, type EpochRun, KEPT_RUNS, recentRuns } from "../../wal/epoch-runs.ts";
 import type { FieldReader } from "./field-reader.ts";
 
 /** A place in a log. */
@@ -24,9 +24,6 @@ export interface Position {
   readonly epoch: number;
   readonly index: number;
 }
-
-/** What a peer's table may have. Earlier versions send all their runs. */
-export const EPOCH_RUNS_MAX = 65_536;
 
 /** Order of logs by what they end with: negative, 0 or positive. */
 export function comparePositions(a: Position, b: Position): number {

@@ -83,8 +83,8 @@ test("a claim in a recovered set needs all members, however long it waits, until
 test("a claimant yields, and truncates nothing, if the best log has forgotten its epochs", () => {
   const { member, startsBetween } = claim(TAKEN_OVER_SET);
   startsBetween(50, 1750);
-  const runs = Array.from({ length: 5000 }, (_, at) => ({ epoch: at + 1, first: 4 * at + 1 }));
-  const message = { ...ANSWER, runs: recentRuns(runs), last: 20_000 };
+  const runs = Array.from({ length: 70_000 }, (_, at) => ({ epoch: at + 1, first: 4 * at + 1 }));
+  const message = { ...ANSWER, runs: recentRuns(runs), last: 280_000 };
   const actions = member.step({ type: "message", from: "b", message }, 1751);
   expect(actions).toContainEqual({
     type: "send",

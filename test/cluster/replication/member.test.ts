@@ -585,3 +585,14 @@ test("a member of 70,000 epochs sends and keeps only the newest, and takes no fo
   const late = append({ epoch: last, previous: { epoch: 0, index: 0 }, runs: [runs[0]], last: 1 });
   expect(acknowledged(receive("a", late, 5000))).toHaveLength(1);
 });
+
+test("a member sends and keeps all its epochs as long as an older claimant can read them", () => {
+  const last = 65_535;
+  const runs = Array.from({ length: last }, (_, at) => ({ epoch: at + 1, first: at + 1 }));
+  const promise = { epoch: last, leaseMs: 1000 };
+  const { step, receive } = start("c", { runs, last, commit: last, promise });
+  step({ type: "retained", first: last }, 5000);
+  const [answer] = sent(receive("a", { type: "seal", epoch: last }, 5000));
+  // Version 0.9.0 halts if this prefix is below its commit.
+  expect(new EpochTable([runs[0]], 1).commonPrefix(new EpochTable(answer.runs, last))).toBe(1);
+});
