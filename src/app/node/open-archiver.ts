@@ -1,5 +1,6 @@
 /** Makes the archiver of a node that has `backup-to`. A node without it starts no Worker, and loads no code of S3. */
 import type { Archiver } from "../../backup/archiver/archiver.ts";
+import { sourceFolders, watchSource } from "../../base/process/source-stamp.ts";
 import { backupFilesMax } from "../../server/ports/admission.ts";
 import { removeTableLinks } from "../../store/directory/archive-access.ts";
 import { divideMemory } from "./memory-plan.ts";
@@ -28,8 +29,11 @@ export async function openArchiver(parts: NodeParts): Promise<Archiver | undefin
       return divideMemory(config).backupPieceBytes;
     },
   };
+  const requireSameSource = await watchSource(
+    sourceFolders(["backup", "store", "lsm", "wal", "base"]),
+  );
   const archiver = new Archiver({
-    sender: new WorkerSender(setup, clock, (text) => logger.warn({}, text)),
+    sender: new WorkerSender(setup, clock, (text) => logger.warn({}, text), requireSameSource),
     clock,
     logger,
     logFilesMax: backupFilesMax(parts.host.openFilesMax, config),

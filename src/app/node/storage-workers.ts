@@ -2,8 +2,7 @@
 
 import { availableParallelism } from "node:os";
 import type { Logger } from "../../base/logger.ts";
-import { workerAddress } from "../../base/process/own-program.ts";
-import { fromSameSource } from "../../base/process/source-stamp.ts";
+import { fromSameSource, sourceFolders } from "../../base/process/source-stamp.ts";
 import { coreLimit, thisMachine } from "../../config/memory-limit.ts";
 import { ExecutorPool } from "../../lsm/worker/executor-pool.ts";
 import { WorkerExecutor } from "../../lsm/worker/storage-executor.ts";
@@ -33,11 +32,8 @@ export async function startStorageWorkers(
   const cores = Math.min(availableParallelism(), coreLimit(thisMachine()));
   const countFor = (bytes: number) => workerCount(cores, bytes, tableFiles);
   const mergeFiles = (countFor(Number.POSITIVE_INFINITY) - 1) * MERGE_FILES;
-  // The file of `npm run build` has its Workers inside.
-  const layers = Bun.isStandaloneExecutable ? [] : ["lsm", "base"];
-  const start = fromSameSource(
-    layers.map((layer) => Bun.fileURLToPath(workerAddress(layer))),
-    (bytes: number) => WorkerExecutor.start(bytes, MERGE_FILES),
+  const start = fromSameSource(sourceFolders(["lsm", "base"]), (bytes: number) =>
+    WorkerExecutor.start(bytes, MERGE_FILES),
   );
   return new ExecutorPool({
     first: await WorkerExecutor.start(memoryBytes, tableFiles - mergeFiles),

@@ -33,6 +33,9 @@ export class WorkerSender implements Sending {
   readonly #warn: (text: string) => void;
   readonly #waiters = new Map<number, PromiseWithResolvers<unknown>>();
   #worker: Worker | undefined = undefined;
+  readonly #requireSameSource: () => Promise<void>;
+  /** Calls share the running check, so they keep their order. */
+  #checking: Promise<void> | undefined = undefined;
   #nextId = 1;
   #isClosed = false;
 
@@ -55,7 +58,14 @@ export class WorkerSender implements Sending {
   readonly verify = this.#remote("verify");
   readonly prune = this.#remote("prune");
 
-  constructor(setup: BackupWorkerSetup, clock: Clock, warn: (text: string) => void) {
+  /** No further Worker starts if `requireSameSource` rejects (base/process/source-stamp.ts). */
+  constructor(
+    setup: BackupWorkerSetup,
+    clock: Clock,
+    warn: (text: string) => void,
+    requireSameSource: () => Promise<void>,
+  ) {
+    this.#requireSameSource = requireSameSource;
     this.#clock = clock;
     this.#setup = setup;
     this.#warn = warn;
@@ -77,6 +87,19 @@ export class WorkerSender implements Sending {
   }
 
   async #call(method: keyof Sending, values: readonly unknown[]): Promise<unknown> {
+    // The first Worker starts with the server.
+    const isRestart = this.#worker === undefined && this.#nextId > 1;
+    if (!isRestart || this.#isClosed) return await this.#post(method, values);
+    // The caller may change its values meanwhile.
+    const copies = structuredClone(values);
+    this.#checking ??= this.#requireSameSource().finally(() => {
+      this.#checking = undefined;
+    });
+    await this.#checking;
+    return await this.#post(method, copies);
+  }
+
+  async #post(method: keyof Sending, values: readonly unknown[]): Promise<unknown> {
     if (this.#isClosed) throw new Error("the backup is closed");
     this.#worker ??= this.#start();
     const id = this.#nextId++;
