@@ -79,6 +79,11 @@ export class StoreStatistics {
     };
   }
 
+  /** See Memtable.copiedBytes. */
+  get copiedBytes(): number {
+    return this.#parts.memtable.copiedBytes;
+  }
+
   /** Records of which it is not known yet whether they add a key. */
   get unresolvedCount(): number {
     return this.#parts.counts.unresolved;

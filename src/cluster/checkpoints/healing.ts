@@ -39,6 +39,7 @@ export interface HealingOptions {
   readonly sender: Pick<CheckpointSender, "status" | "begunCount" | "restartCount" | "refusedBy">;
   readonly log: {
     readonly writtenBytes: number;
+    readonly copiedBytes: number;
     readonly copyRoomBytes: number;
     bytesAfter(index: number): number;
   };
@@ -52,6 +53,7 @@ interface Chase {
   readonly durable: number;
   readonly atMs: number;
   readonly writtenBytes: number;
+  readonly copiedBytes: number;
   readonly lagBytes: number;
   readonly doneBytes: number;
   /** The rate at which the lag shrinks. */
@@ -84,7 +86,7 @@ export class Healing {
     this.#timer.cancel();
   }
 
-  /** Returns the bytes of log that clients may write a second. Called at each commit. */
+  /** Returns the bytes that clients may log, or copy for edits, in a second. Called at each commit. */
   writeRate(): number {
     if (!this.#hasVacancy) return UNLIMITED;
     return Math.min(this.#rateBesideCopy(), this.#chase?.writeRate ?? UNLIMITED);
@@ -188,9 +190,9 @@ export class Healing {
 
   #measure({ nodeId, durable }: PeerStatus): Chase {
     const { clock, log, member, replication } = this.#options;
-    const { writtenBytes } = log;
+    const { writtenBytes, copiedBytes } = log;
     const lagBytes = log.bytesAfter(durable);
-    const now = { nodeId, durable, atMs: clock.monotonicMs(), writtenBytes, lagBytes };
+    const now = { nodeId, durable, atMs: clock.monotonicMs(), writtenBytes, copiedBytes, lagBytes };
     const last = this.#chase;
     if (last?.nodeId !== nodeId || now.atMs <= last.atMs)
       return { ...now, doneBytes: 0, closedPerSecond: 0, writeRate: UNLIMITED, isStuck: false };
@@ -202,7 +204,9 @@ export class Healing {
     // Slower writes do not help a learner that takes nothing, or one that only waits for the coordinator.
     const isHelped = hasGained && member().commit - durable > replication.learnerLagMax;
     const isStanding = last.writeRate < UNLIMITED || addedBytes > STANDING_SHARE * gainedBytes;
-    const rate = Math.max(CHASED_WRITE_RATE_MIN, (CHASED_SHARE * gainedBytes) / seconds);
+    // The gain is in bytes of log, but the throttle also counts what edits copy.
+    const weight = 1 + (copiedBytes - last.copiedBytes) / Math.max(1, addedBytes);
+    const rate = Math.max(CHASED_WRITE_RATE_MIN, (CHASED_SHARE * weight * gainedBytes) / seconds);
     return {
       ...now,
       doneBytes: last.doneBytes + gainedBytes,

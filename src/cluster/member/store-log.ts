@@ -230,6 +230,10 @@ export class StoreLog implements ReplicatedLog {
     return this.#replicated.log.writtenBytes;
   }
 
+  get copiedBytes(): number {
+    return this.store.statistics.copiedBytes;
+  }
+
   /** Bytes of log and tables on the disk. */
   get storedBytes(): number {
     const { log, tables } = this.store.statistics;

@@ -21,6 +21,9 @@ class Model {
   };
   members = membersOf("ab");
   writtenBytes = 1000 * MIB;
+  copiedBytes = 0;
+  /** Bytes that the throttle counts for each byte of log. */
+  weight = 1;
   copyRoomBytes = 300 * MIB;
   durable = 0;
   keptBytes = Number.POSITIVE_INFINITY;
@@ -45,7 +48,8 @@ class Model {
 
   /** Clients write for a second. Returns true if they were slowed. */
   write(wantedBytes: number): boolean {
-    const bytes = Math.min(wantedBytes, this.healing.writeRate());
+    const bytes = Math.min(wantedBytes, this.healing.writeRate() / this.weight);
+    this.copiedBytes += bytes * (this.weight - 1);
     this.writtenBytes += bytes;
     this.copyRoomBytes -= 2 * bytes;
     this.clock.advance(1000);
@@ -120,6 +124,12 @@ test("Healing lets a learner catch up with writes that are faster, and then ends
   const model = new Model();
   expect(model.follow(10 * MIB, 30 * MIB).at(-1)).toBe(false);
   expect(model.healing.status).toBeUndefined();
+});
+
+test("Healing leaves edits half of a learner's rate, though they copy far more than they log", () => {
+  const model = Object.assign(new Model(), { weight: 256 });
+  model.follow(MIB / 8, MIB);
+  expect(model.healing.writeRate() / model.weight).toBeCloseTo(MIB / 16);
 });
 
 test("Healing slows no write for a learner that comes closer, or takes nothing", () => {
