@@ -52,6 +52,8 @@ export interface StoreOptions {
   readonly account: MemoryAccount;
   /** Longest value in bytes. */
   readonly valueBytesMax: number;
+  /** Files of the log that the system lets stay open for other nodes. */
+  readonly keptFilesMax?: number;
   /** Arenas of a store that has been abandoned, to be used again. */
   readonly arenas?: ArenaPool | undefined;
   /** Set by a restore that has written all files. Any other opening of its directory is refused. */

@@ -34,8 +34,12 @@ export class KeptLog {
   retention: Retention | undefined = undefined;
   /** A second budget, by the free space of the disk. */
   roomBytes = Number.POSITIVE_INFINITY;
+  /** The limit of open files, unless the retention has its own. */
+  filesMax = Number.POSITIVE_INFINITY;
   /** Bytes of the files that stay for this keeper, and for no later one. */
   bytes = 0;
+  /** Number of the files that this keeper needs. */
+  fileCount = 0;
 }
 
 /** After a long outage a backup lets go of thousands of files. Deleting them in one turn would stall clients. */
@@ -121,6 +125,7 @@ export class LogFiles {
     let count = deletable;
     for (const kept of [copy, backup, nodes]) {
       const unclaimed = this.#countUnclaimed(kept, deletable, bytes);
+      kept.fileCount = deletable - unclaimed;
       kept.bytes = 0;
       while (count > unclaimed) kept.bytes += segments[--count]!.writtenEnd;
     }
@@ -135,7 +140,7 @@ export class LogFiles {
     const { retention, roomBytes } = kept;
     if (retention === undefined) return deletable;
     const from = Math.max(retention.from, kept === this.kept.backup ? 0 : this.#firstUseful);
-    const { filesMax = Number.POSITIVE_INFINITY } = retention;
+    const { filesMax = kept.filesMax } = retention;
     const bytesMax = Math.min(retention.bytesMax, roomBytes);
     const { segments } = this;
     let count = 0;

@@ -17,6 +17,7 @@ import { DumpFile } from "../../migration/export/dump-file.ts";
 import { LiveExport } from "../../migration/export/live-export.ts";
 import { SnapshotExports } from "../../migration/export/snapshot-export.ts";
 import { openIndexes } from "../../search/index/indexes.ts";
+import { keptLogFilesMax } from "../../server/ports/admission.ts";
 import type { Server, ServerOptions } from "../../server/server.ts";
 import { readOnlyMemoryBytes } from "../../store/open-read-only.ts";
 import type { SlowCause } from "../../store/store-options.ts";
@@ -110,6 +111,7 @@ export function storeOptions(parts: NodeParts): CommonStoreOptions {
     boundary: INVARIANTS ? undefined : new Boundary({ clock, logger: log }),
     onFatal: parts.onFatal,
     ...plan,
+    keptFilesMax: keptLogFilesMax(parts.host.openFilesMax, config),
     slotHash: config.get("cluster-slot-hash"),
     syncPolicy: config.get("appendfsync"),
     compression: () => config.get("engine-compression"),

@@ -1,7 +1,7 @@
 /** Makes the archiver of a node that has `backup-to`. A node without it starts no Worker, and loads no code of S3. */
 import type { Archiver } from "../../backup/archiver/archiver.ts";
 import { sourceFolders, watchSource } from "../../base/process/source-stamp.ts";
-import { backupFilesMax } from "../../server/ports/admission.ts";
+import { keptLogFilesMax } from "../../server/ports/admission.ts";
 import { removeTableLinks } from "../../store/directory/archive-access.ts";
 import { divideMemory } from "./memory-plan.ts";
 import type { NodeParts } from "./node-parts.ts";
@@ -36,7 +36,7 @@ export async function openArchiver(parts: NodeParts): Promise<Archiver | undefin
     sender: new WorkerSender(setup, clock, (text) => logger.warn({}, text), requireSameSource),
     clock,
     logger,
-    logFilesMax: backupFilesMax(parts.host.openFilesMax, config),
+    logFilesMax: keptLogFilesMax(parts.host.openFilesMax, config),
     settings: () => ({
       intervalMs: config.get("backup-interval"),
       keepMs: config.get("backup-keep"),

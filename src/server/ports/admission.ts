@@ -16,8 +16,8 @@ import { isLoopback, PROTECTED_MODE_REPLY } from "./network.ts";
 const OWN_FILES_MIN = 1024;
 /** Share of these files for tables, for each of the two threads that read tables. */
 const TABLE_SHARE = 0.4;
-/** Share for the log that a backup has not archived yet. */
-const BACKUP_SHARE = 0.1;
+/** Share for the log that a backup or another node still needs. */
+const KEPT_LOG_SHARE = 0.1;
 /** Share for the links to other nodes. A cluster that needs more takes them from the clients' files. */
 const PEER_SHARE = 0.1;
 /** Links to and from a node of another set: for commands, and for a move. */
@@ -42,11 +42,11 @@ const ownFiles = (openFilesMax: number, config: Config): number => {
 export const openTablesMax = (openFilesMax: number, config: Config): number =>
   Math.max(1, Math.min(TABLE_FILES_MAX, Math.floor(ownFiles(openFilesMax, config) * TABLE_SHARE)));
 
-/** Number of files of the log that may stay open for a backup. */
-export const backupFilesMax = (openFilesMax: number, config: Config): number =>
+/** Number of files of the log that may stay open for a backup and for other nodes, which share them. */
+export const keptLogFilesMax = (openFilesMax: number, config: Config): number =>
   openFilesMax === Number.POSITIVE_INFINITY
     ? openFilesMax
-    : Math.floor(ownFiles(openFilesMax, config) * BACKUP_SHARE);
+    : Math.floor(ownFiles(openFilesMax, config) * KEPT_LOG_SHARE);
 
 /** Number of connections that the HTTP port may have. It leaves half of the clients' files to the other ports. */
 export const httpConnectionsMax = (openFilesMax: number, config: Config): number =>

@@ -35,6 +35,10 @@ const LAST_SEGMENTS = 2;
 const LAST_SHARE = 0.25;
 /** Merges that have no room end a copy at this pressure. At 1, writes would be refused. */
 const COPY_PRESSURE_MAX = 0.9;
+/** Each sync walks the kept files, and a start reads them. */
+const KEPT_FILES_MAX = 4096;
+/** Files that are at least so full reach their budget of bytes before that of files. */
+const FILLED_SHARE = 0.5;
 
 type SpaceParts = Pick<StoreParts, "log" | "lsm" | "memtable" | "options" | "segments">;
 
@@ -114,6 +118,8 @@ export class DiskSpace {
     if (!(options.replication || options.backup || this.#holds.export)) return;
     this.#dueBytes =
       log.writtenBytes + this.#parts.memtable.copiedBytes + segments.arenas.segmentBytes;
+    this.#limitFiles("nodes");
+    this.#limitFiles("copy");
     this.#deleteLog();
     this.#measureTables();
     this.freeBytes += this.#allHeldBytes;
@@ -146,10 +152,11 @@ export class DiskSpace {
     this.#releaseTables("copy", lastLine);
     this.#limitLog("copy", lastLine, lastBytes);
 
-    const { retention, bytes } = log.kept.copy;
+    const { retention, bytes, filesMax, fileCount } = log.kept.copy;
     const budgetBytes = (retention?.bytesMax ?? Number.POSITIVE_INFINITY) - bytes;
     const diskBytes = this.freeBytes - this.heldBytes("copy") - lastLine;
-    this.copyRoomBytes = Math.max(0, Math.min(budgetBytes, diskBytes));
+    const fileBytes = (filesMax - fileCount) * segmentBytes;
+    this.copyRoomBytes = Math.max(0, Math.min(budgetBytes, diskBytes, fileBytes));
   }
 
   get #allHeldBytes(): number {
@@ -163,6 +170,17 @@ export class DiskSpace {
 
   #logRoomAbove(lineBytes: number): number {
     return Math.max(0, this.keptLogBytes + this.#spareAbove(lineBytes));
+  }
+
+  /** A segment that images have filled has a short file, so a budget of bytes does not limit the open files. */
+  #limitFiles(keeper: LogKeeper): void {
+    const { log, options, segments } = this.#parts;
+    const kept = log.kept[keeper];
+    const bytesMax = kept.retention?.bytesMax ?? Number.POSITIVE_INFINITY;
+    kept.filesMax = Math.max(
+      Math.min(KEPT_FILES_MAX, options.keptFilesMax ?? KEPT_FILES_MAX),
+      Math.ceil(bytesMax / (FILLED_SHARE * segments.arenas.segmentBytes)),
+    );
   }
 
   #limitLog(keeper: LogKeeper, lineBytes: number, bytesMin: number): void {

@@ -22,6 +22,7 @@ const KIB = 1024;
 const VALUE_BYTES = 4 * KIB;
 /** More than all arenas hold. */
 const FRAMES = 200;
+const KEPT_FILES_MAX = 20;
 
 /** Finds no room for flushes while it is told so. */
 class FullExecutor extends InlineExecutor {
@@ -56,6 +57,7 @@ function open(
       minFreeDiskBytes: () => 0,
       account: new MemoryAccount(8 * KIB * KIB),
       valueBytesMax: 8 * KIB,
+      keptFilesMax: KEPT_FILES_MAX,
     },
     onFatal: (error) => {
       throw error;
@@ -104,6 +106,50 @@ test("the log that is kept for a node follows a lower limit", async () => {
   expect(await firstAfterWrites()).toBe(1);
   replication.retainBytesMax = 0;
   expect(await firstAfterWrites()).toBeGreaterThan(1);
+});
+
+/** Ends `count` segments by their images, so that each file has some hundred bytes. */
+async function writeShortFiles(log: StoreLog, count: number): Promise<void> {
+  const { store } = log;
+  const end = partsOf(store).log.nextSegmentNumber + count;
+  for (let at = 0; partsOf(store).log.nextSegmentNumber < end; at++) {
+    const key = Buffer.from(`key-${at % 4}`);
+    await store.runUnit(() => {
+      store.select(key, 0, key.length);
+      store.strings.patch(store.find(), 32 * KIB - 1, Buffer.of(at), 0, 1);
+    });
+    log.closeFrame();
+    void log.commit(log.standing.last);
+    await settle();
+  }
+  store.housekeeping.disk.look();
+}
+
+test.each([
+  [KIB * KIB, KEPT_FILES_MAX],
+  [2 * KIB * KIB, 32],
+])(
+  "edits leave an absent node with a budget of %i bytes %i open files",
+  async (retainBytesMax, count) => {
+    const replication = { commitIndex: 0, retainBytesMax };
+    const log = await open(new MemoryFileSystem(), "always", undefined, undefined, replication);
+    await lead(log);
+    await writeShortFiles(log, 45);
+    const { unflushed } = partsOf(log.store).segments;
+    expect(log.store.statistics.log.segments - unflushed.length).toBe(count);
+    expect(log.copiedBytes).toBeGreaterThan(50 * log.writtenBytes);
+  },
+);
+
+test("short files use up the room of a copy, and then go", async () => {
+  const log = await open(new MemoryFileSystem(), "always");
+  await lead(log);
+  partsOf(log.store).log.retain({ from: 1, bytesMax: KIB * KIB }, "copy");
+  await writeShortFiles(log, KEPT_FILES_MAX - 2);
+  expect(log.standing.firstRetained).toBe(1);
+  expect(log.copyRoomBytes).toBeWithin(1, 768 * KIB);
+  await writeShortFiles(log, 10);
+  expect(log.standing.firstRetained).toBeGreaterThan(1);
 });
 
 test("a writer that steps down calls durable only what its own disk has synced", async () => {
