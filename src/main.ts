@@ -223,6 +223,7 @@ async function serve(sources: ConfigSources, config: Config, logger: RootLogger)
     restarting = how;
     if (!isEnding) stop().catch(onFatal);
   };
+  const force = (): void => (isEnding ? undefined : restartProgram());
   process.on("SIGHUP", () => {
     logger.reopen();
     tlsSetup?.reload();
@@ -240,7 +241,7 @@ async function serve(sources: ConfigSources, config: Config, logger: RootLogger)
     variables: process.env,
     random: randomBytes,
     onShutdown: requestStop,
-    restart: { whyNot: () => whyNoReload(sources), begin: restart },
+    restart: { whyNot: () => whyNoReload(sources), begin: restart, force },
   });
   http?.serve(node.server);
   const ports = { port: node.port, tlsPort: config.get("tls-port") || undefined };

@@ -5,6 +5,7 @@
  *                         memory, and may flush only committed ones.
  *     SYNCED-<index>      Frames up to there were synced and committed at a stop, or at a pause in the writes. So a bad last
  *                         frame is damage, and no torn write. A truncation never reaches them.
+ *                       A store that opens again in its process, and misses synced frames, leaves this mark, too.
  *
  * A start removes all marks, durably, after it has read the log and before that can change.
  */

@@ -4,7 +4,7 @@
  * Roles and states take turns over the faults of a region, so that each region meets all of them. DKV_DISK_MATRIX=all runs every cell.
  */
 import { describe, expect, test } from "bun:test";
-import { CorruptionError, isBadSector, StoreFault } from "../../src/base/errors.ts";
+import { isDamage } from "../../src/cluster/node/damaged-start.ts";
 import { SickDiskWatch } from "../../src/cluster/node/sick-disk.ts";
 import { FORMAT_MAX } from "../../src/wal/frame.ts";
 import { TraceLogger } from "../sim/cluster/trace-logger.ts";
@@ -68,11 +68,14 @@ class ThreeNodes extends LargeCluster {
     return this.resultOf("all keys", this.data.read(machine.node!.store));
   }
 
-  /** Starts the node again once if it ends for its damage, as a service manager does. */
+  /** Starts the node again once if it cannot open its store again, as app/node/clustered-node.ts does. */
   supervise(machine: Machine): void {
     this.onExit = (process, error) => {
-      const cause = error instanceof StoreFault ? error.cause : error;
-      if (process !== machine.process || !(cause instanceof CorruptionError || isBadSector(cause)))
+      if (
+        process !== machine.process ||
+        !isDamage(error) ||
+        !machine.node?.store.pipeline.isStopped
+      )
         return false;
       this.onExit = undefined;
       machine.node = undefined;

@@ -17,6 +17,7 @@ import type { CurrentTopology } from "../../cluster/current-topology.ts";
 import { forgetNode } from "../../cluster/formation/forget-node.ts";
 import type { SetShape } from "../../cluster/formation/placement.ts";
 import { ClusterNode } from "../../cluster/node/cluster-node.ts";
+import { isDamage } from "../../cluster/node/damaged-start.ts";
 import { logOutages, outageCauses } from "../../cluster/node/outage.ts";
 import { ReplicationView } from "../../cluster/node/replication-view.ts";
 import { SickDiskWatch } from "../../cluster/node/sick-disk.ts";
@@ -67,6 +68,7 @@ const SERVES_STALE =
   "replica-serve-stale-data is yes: a replica that does not hear its writer answers READONLY connections with old data, and client libraries send READONLY unasked. Remove the directive, or add replica-reads confirmed";
 const LEFT =
   "has left its replica set by CLUSTER LEAVE: it removes its data and restarts as a spare";
+const CANNOT_REOPEN = "cannot open its damaged data again: restarting. Check this node's disk";
 const UNFORMED_LOST = "ZooKeeper no longer has this node's cluster, which had not formed";
 /** The log kept for nodes that are behind, as a multiple of the segments in memory. */
 const RETAINED_POOLS = 4;
@@ -105,6 +107,8 @@ export class ClusteredNode implements RunningNode {
   #archiver: Archiver | undefined = undefined;
   #hasCompared = false;
   #isGrowing = false;
+  /** True from a step-down, or the installation of a copy, until the next store is open. */
+  #isChangingStore = false;
 
   private constructor(parts: NodeParts, shape: SetShape) {
     this.#shape = shape;
@@ -181,7 +185,7 @@ export class ClusteredNode implements RunningNode {
   }
 
   async #start(settings: NodeSettings, coordinator: Coordinator): Promise<void> {
-    const { clock, config, fileSystem, directory, host, random, onFatal } = this.#parts;
+    const { clock, config, fileSystem, directory, host, random } = this.#parts;
     const { shape, replication, announced } = settings;
     if (config.get("replicaof") !== undefined)
       throw new StartupError(
@@ -243,7 +247,7 @@ export class ClusteredNode implements RunningNode {
           this.#compareShape(shape, { replicationFactor, writeQuorum: targetQuorum });
           this.#noteGrowth(writeQuorum, targetQuorum);
         },
-        onFatal,
+        onFatal: (error) => this.#onFatal(error),
       },
     });
     this.#watchNode();
@@ -312,14 +316,28 @@ export class ClusteredNode implements RunningNode {
 
   /** A cluster that never formed has nothing to recover. The next start joins the one that ZooKeeper has then (join-cluster.ts). */
   #restartIfUnformed(): void {
-    const { clock, config, restart } = this.#parts;
+    const { clock, restart } = this.#parts;
     const place = { ...this.#parts, configuredUsers: this.#configuredUsers };
     const hasSets = this.#node.formerSetId !== "" || this.topology.value.sets.length > 0;
     if (restart === undefined || hasSets || usageOf(place) !== "unformed") return;
-    // A restart would undo CONFIG SET, also of requirepass.
-    const canRestart = !config.hasChanges && restart.whyNot() === undefined;
+    const canRestart = this.#canRestart();
     this.#log.warn({}, `${UNFORMED_LOST}: ${canRestart ? "restarting" : "restart this node"}`);
     if (canRestart) clock.immediate(() => restart.begin("with data"));
+  }
+
+  #canRestart(): boolean {
+    const { config, restart } = this.#parts;
+    // A restart would undo CONFIG SET, also of requirepass.
+    return restart !== undefined && !config.hasChanges && restart.whyNot() === undefined;
+  }
+
+  /** Only a start heals a store that cannot be opened (damaged-start.ts), since the node needs its next incarnation. */
+  #onFatal(error: Error): void {
+    if (this.#isChangingStore && isDamage(error) && this.#canRestart()) {
+      this.#log.error({ error }, CANNOT_REOPEN);
+      this.#parts.restart!.force();
+    }
+    this.#parts.onFatal(error);
   }
 
   /** Opens the ports for clients. */
@@ -386,6 +404,7 @@ export class ClusteredNode implements RunningNode {
   }
 
   #onStepDown(): Promise<void> {
+    this.#isChangingStore = true;
     this.#sentinel?.onStepDown();
     return this.#server.suspend();
   }
@@ -469,6 +488,7 @@ export class ClusteredNode implements RunningNode {
   }
 
   #adoptStore(): void {
+    this.#isChangingStore = false;
     const { store } = this.#node;
     this.#keeper.adopt(store);
     this.#server.resume(store);

@@ -69,6 +69,8 @@ export interface NodeParts {
     whyNot(): string | undefined;
     /** Stops the node, and starts it again. */
     begin(how: "with data" | "without data"): void;
+    /** Starts the program again at once, as after a crash. Returns only if the process has been asked to stop. */
+    force(): void;
   };
   /** Called if the process must end without acknowledging anything more. */
   onFatal(error: Error): void;

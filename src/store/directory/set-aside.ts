@@ -7,12 +7,14 @@
  * Both marks are empty files. Files move one by one, since `wal` and `tables` may be links.
  */
 import type { FileSystem } from "../../base/disk/file-system.ts";
+import { removeIfPresent } from "../../base/disk/whole-files.ts";
 import { discardStaged, INSTALLATION } from "./checkpoint-staging.ts";
 
 export const SET_ASIDE = "set-aside";
 const FOLDERS = ["wal", "tables"];
 const MOVING = "MOVING";
 const KEPT = "KEPT";
+const PROBE = "MOVING.tmp";
 
 export class SetAside {
   readonly #fileSystem: FileSystem;
@@ -36,8 +38,8 @@ export class SetAside {
   /** Decides durably that the store moves. It replaces one that was set aside before. */
   begin(): void {
     const fileSystem = this.#fileSystem;
+    for (const folder of FOLDERS) this.#requireMovable(folder);
     if (this.isKept) this.remove(Number.POSITIVE_INFINITY);
-    for (const folder of FOLDERS) fileSystem.makeDirectory(`${this.path}/${folder}`);
     fileSystem.syncDirectory(this.#directory);
     fileSystem.open(`${this.path}/${MOVING}`, "create").close();
     fileSystem.syncDirectory(this.path);
@@ -69,6 +71,19 @@ export class SetAside {
     for (const path of this.#doomed.splice(-filesMax).reverse())
       if (fileSystem.exists(path) && !fileSystem.status(path).isDirectory) fileSystem.remove(path);
     this.isKept = this.#doomed.length > 0;
+  }
+
+  /** Throws DiskError if the folder is on another volume, or may not be changed. A move would stop halfway. */
+  #requireMovable(folder: string): void {
+    const fileSystem = this.#fileSystem;
+    const [from, to] = [`${this.#directory}/${folder}`, `${this.path}/${folder}`];
+    for (const each of [from, to]) fileSystem.makeDirectory(each);
+    fileSystem.open(`${from}/${PROBE}`, "create").close();
+    try {
+      fileSystem.rename(`${from}/${PROBE}`, `${to}/${PROBE}`);
+    } finally {
+      for (const each of [from, to]) removeIfPresent(fileSystem, `${each}/${PROBE}`);
+    }
   }
 
   #filesIn(folder: string): string[] {

@@ -38,7 +38,7 @@ import {
   type SegmentHeader,
 } from "../../wal/frame.ts";
 import { LOG_START } from "../../wal/log.ts";
-import { removeLogMarks, requireSynced } from "../../wal/log-marks.ts";
+import { markSynced, removeLogMarks, requireSynced } from "../../wal/log-marks.ts";
 import {
   type Arena,
   type LogPosition,
@@ -179,8 +179,11 @@ class Recovery {
 
   /** Called when the end of the log is found. */
   #accept(): void {
-    const { fileSystem, directory } = this.#effects;
-    requireSynced(fileSystem, directory, this.#last?.index ?? 0);
+    const { fileSystem, directory, durableIndex } = this.#effects;
+    const lastIndex = this.#last?.index ?? 0;
+    // Only this process knows of the lost frames. Without the mark, the next start would take them for a torn write.
+    if (lastIndex < durableIndex) markSynced(fileSystem, directory, durableIndex);
+    requireSynced(fileSystem, directory, lastIndex);
     this.#effects.onAccepted?.();
   }
 
