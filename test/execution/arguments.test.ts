@@ -104,5 +104,6 @@ test("timeArgument adds and scales within int64", () => {
   expect(ahead(`${NOW + 86_400_000}`, PXAT)).toBe(NOW + 86_400_000);
   expect(ahead("7", PX)).toBe(NOW + 3_600_004);
   expect(ahead("281474976710", EX)).toBe(EXPIRY_MAX);
-  expect(at(NOW + 60_000, NOW)("7", PX)).toBe(NOW + 60_007);
+  expect(at(NOW + 60_000, NOW)("7", PX)).toBe(NOW + 60_004);
+  expect(at(NOW + 1000, NOW)("7", PX)).toBe(NOW + 1007);
 });

@@ -35,8 +35,9 @@ test("trimHeap returns the holes between live buffers, in a thread that never wa
     const wantedBytes = process.memoryUsage.rss() - 30e6;
     for (let at = 0; at < all.length; at++) if (at % 4 > 0) all[at] = undefined;
     collectAll();
-    for (let left = 100; left > 0 && process.memoryUsage.rss() > wantedBytes; ) if (trimHeap(true)) left--;
-    process.stdout.write(String(process.memoryUsage.rss() <= wantedBytes && all.length));`;
+    let bytes = process.memoryUsage.rss();
+    for (let left = 100; left > 0 && bytes > wantedBytes; bytes = process.memoryUsage.rss()) if (trimHeap(true)) left--;
+    process.stdout.write(String(bytes <= wantedBytes && all.length));`;
   const { stdout } = Bun.spawnSync([process.execPath, "-e", program], { timeout: 30_000 });
   expect(`${stdout}`).toBe("4000");
 });
