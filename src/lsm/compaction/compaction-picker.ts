@@ -154,6 +154,33 @@ function pickLevel0(input: PickerInput, base: number): CompactionPick | undefine
   });
 }
 
+/**
+ * Returns the next job for an overdue group of level 0 that a damaged table holds up. REQUIRES: only damage blocks tables.
+ *
+ *   the table is below the group:   the group goes into the empty level above it, which becomes the base level
+ *   the table is within the group:  the older tables go down, and then the damaged one moves, which reads nothing
+ */
+export function pickDetour(input: PickerInput): CompactionPick | undefined {
+  const { levels, tuning, isBlocked } = input;
+  const base = baseLevel(levels, tuning);
+  for (const group of overlapGroups(levels[0]!)) {
+    if (level0Depth(group) < tuning.level0DepthMax) continue;
+    if (![...group, ...spanned(levels[base]!, group)].some(isBlocked)) continue;
+    group.sort((a, b) => b.maxSequence - a.maxSequence);
+    const isMove = isBlocked(group.at(-1)!);
+    const upper = group.slice(isMove ? -1 : group.findLastIndex(isBlocked) + 1);
+    const below = spanned(levels[base]!, upper);
+    const isAbove = isMove ? below.length > 0 : below.some(isBlocked);
+    if (isAbove && base === 1) continue;
+    const place = isAbove
+      ? { outputLevel: base - 1, lower: [] }
+      : { outputLevel: base, lower: below };
+    const plan = { reason: "level0", level: 0, upper, ...place } as const;
+    return isMove ? { kind: "move", ...plan, newer: [] } : bounded(input, compaction(input, plan));
+  }
+  return undefined;
+}
+
 /** Considers only levels that are more than `ratioMin` times as large as the next. */
 function pickBySize(
   input: PickerInput,

@@ -36,6 +36,7 @@ import { type CompactionPick, inputsOf, type PickerInput, type Space } from "./c
 import {
   cutsOf,
   pick,
+  pickDetour,
   pickOutdated,
   pickReclaimed,
   pickWhole,
@@ -45,7 +46,7 @@ import { DeadBytes } from "./dead-bytes.ts";
 import { pickDead, rewrite } from "./dead-picker.ts";
 import type { FarParts } from "./far-parts.ts";
 import { FullCompaction, type FullOutcome } from "./full-compaction.ts";
-import { spanned } from "./level-shape.ts";
+import { spanned, withoutStuck } from "./level-shape.ts";
 import type { MergeDebt } from "./merge-debt.ts";
 import { RunningJobs } from "./running-jobs.ts";
 import type { WriteBurst } from "./write-burst.ts";
@@ -86,6 +87,7 @@ export interface CompactorOptions extends DiskRoomOptions {
   /** See lsm/corruption.ts. */
   readonly corruption: {
     readonly rebuildableIds: readonly number[];
+    readonly blocksMerges: boolean;
     isBlocked(tableId: number): boolean;
     block(tableId: number): void;
   };
@@ -189,7 +191,10 @@ export class Compactor {
   schedule(): void {
     const { levels } = this.#options.tables.state;
     this.#readReplaced(levels);
-    this.#options.debt.update(levels);
+    const { corruption, debt } = this.#options;
+    debt.update(
+      corruption.blocksMerges ? withoutStuck(levels, ({ id }) => corruption.isBlocked(id)) : levels,
+    );
     if (this.#lanes.size >= this.#lanesMax || this.#closing || this.#failure !== undefined) return;
     if (!this.#options.tuning.isMerging) return;
     if (this.#next() === undefined && this.#retirable(this.#options.tables.state).length === 0)
@@ -318,8 +323,13 @@ export class Compactor {
     return undefined;
   }
 
+  #pickDetour(): CompactionPick | undefined {
+    return this.#options.corruption.blocksMerges ? pickDetour(this.#pickerInput()) : undefined;
+  }
+
   #nextBeside(): CompactionPick | undefined {
-    if (this.#running.count >= this.#lanesMax) return undefined;
+    // A detour starts when no other job runs.
+    if (this.#running.count >= this.#lanesMax || this.#pickDetour() !== undefined) return undefined;
     const job = this.#running.pickBeside(
       this.#pickerInput(),
       (input) => pick(input) ?? this.#full?.jobs(input, false).next().value,
@@ -374,7 +384,7 @@ export class Compactor {
   }
 
   #nextNeeded(): CompactionPick | undefined {
-    const due = this.#pickReclaimed() ?? this.#due();
+    const due = this.#pickDetour() ?? this.#pickReclaimed() ?? this.#due();
     if (due?.kind !== "compact") {
       this.#room.noteNone();
       return this.#mayEdit ? due : undefined;

@@ -112,6 +112,16 @@ export function spanned(run: readonly TableMeta[], upper: readonly TableMeta[]):
   return run.slice(first, last);
 }
 
+/** Returns the levels without the tables below level 0 that damage keeps from going down. Slower writes would not help those. */
+export function withoutStuck(levels: Levels, isDamaged: (table: TableMeta) => boolean): Levels {
+  return levels.map((tables, level) => {
+    if (level === 0 || level === LEVEL_COUNT - 1) return tables;
+    const damaged = [...tables.filter(isDamaged), ...levels[level + 1]!.filter(isDamaged)];
+    const stuck = new Set(damaged.flatMap((table) => spanned(tables, [table])));
+    return stuck.size === 0 ? tables : tables.filter((table) => !stuck.has(table));
+  });
+}
+
 /** Bytes that a merge reads for each byte that it brings from a level of `bytes` into one of `belowBytes`. */
 function priceOf(bytes: number, belowBytes: number, tuning: PickerTuning): number {
   return 1 + Math.min(tuning.levelMultiplier, belowBytes / Math.max(1, bytes));
