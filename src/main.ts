@@ -7,7 +7,7 @@
  *   bun src/main.ts export <dir> <file>                      writes the data as a file that Redis loads
  *   bun src/main.ts restore <repository> --dir <dir>         fills a directory with any moment of a backup
  *   bun src/main.ts backup list | verify | prune | rekey …   looks after a backup's repository
- *   bun src/main.ts repair <dir>                             cuts the log at a frame that cannot be replayed
+ *   bun src/main.ts repair <dir>                             gives up a poisoned frame of the log, or corrupt blocks
  *   bun src/main.ts users reset …                            lets an operator back in
  *   bun src/main.ts playground                               a cluster in this process, to try things out
  *   bun src/main.ts cli | cluster | bench | import …         tools that talk to servers (src/tools)
@@ -287,10 +287,11 @@ async function check(argv: readonly string[]): Promise<void> {
 }
 
 async function repair(argv: readonly string[]): Promise<void> {
-  const { runRepair } = await import("./app/directory/repair-command.ts");
+  const { EXIT_REFUSED, runRepair } = await import("./app/directory/repair-command.ts");
   // A reader that has seen enough, as `head` has, changes neither the repair nor its exit status.
   process.stdout.on("error", () => undefined);
-  process.exitCode = runRepair(argv, {
+  process.exitCode = await runRepair(argv, {
+    clock: new SystemClock(),
     fileSystem: new DiskFileSystem(),
     stdout: process.stdout,
     stderr: process.stderr,
@@ -298,6 +299,8 @@ async function repair(argv: readonly string[]): Promise<void> {
     userId: process.geteuid!(),
     ownerOf: (path) => statSync(path).uid,
   });
+  // A store whose disk has failed still has its timers.
+  if (process.exitCode === EXIT_REFUSED) await endOutput(process.stderr).then(() => process.exit());
 }
 
 /** Returns what the commands that copy data get of this process. The first signal lets such a command clean up. */

@@ -62,20 +62,13 @@ function segmentBytesOf(fileSystem: FileSystem, directory: string): number {
   return Math.min(SEGMENT_BYTES_MAX, 2 ** Math.ceil(Math.log2(median)));
 }
 
-/** Throws CorruptionError, DiskError or StartupError. */
-export async function openReadOnly(options: ReadOnlyOptions): Promise<ReadOnlyStore> {
-  const { clock, directory, marksFrom } = options;
-  const fileSystem = new OverlayFileSystem(options.fileSystem, options.scratch);
+/** The options of a small store without clients and merges, for an existing directory. */
+export function toolStoreOptions(fileSystem: FileSystem, directory: string, clock: Clock) {
   const segmentBytes = segmentBytesOf(fileSystem, directory);
-  let failure: Error | undefined;
-  const fail = (error: Error): void => {
-    failure ??= error;
-  };
-  const { store, parts } = await openStore({
+  return {
     fileSystem,
     directory,
     clock,
-    marksFrom,
     executor: new InlineExecutor(fileSystem),
     random: new Uint8Array(0),
     slotHash: slotHashOf(readIdentity(fileSystem, directory)),
@@ -92,18 +85,33 @@ export async function openReadOnly(options: ReadOnlyOptions): Promise<ReadOnlySt
     minFreeDiskBytes: () => 0,
     account: new MemoryAccount(8 * segmentBytes),
     valueBytesMax: 0,
+    onCommitted: () => undefined,
+  } as const;
+}
+
+/** Throws CorruptionError, DiskError or StartupError. */
+export async function openReadOnly(options: ReadOnlyOptions): Promise<ReadOnlyStore> {
+  const { clock, directory, marksFrom } = options;
+  const fileSystem = new OverlayFileSystem(options.fileSystem, options.scratch);
+  const common = toolStoreOptions(fileSystem, directory, clock);
+  let failure: Error | undefined;
+  const fail = (error: Error): void => {
+    failure ??= error;
+  };
+  const { store, parts } = await openStore({
+    ...common,
+    marksFrom,
     replication: { commitIndex: Number.MAX_SAFE_INTEGER, retainBytesMax: 0 },
     openIndexes: options.openIndexes,
     onFatal: fail,
     onDamage: fail,
-    onCommitted: () => undefined,
     onRecovering: options.onRecovering,
   });
   return {
     store,
     epoch: parts.log.epoch,
     lastIndex: parts.log.openIndex - 1,
-    memoryBytes: readOnlyMemoryBytes(segmentBytes),
+    memoryBytes: readOnlyMemoryBytes(common.segmentBytes),
     check() {
       if (failure !== undefined) throw failure;
     },

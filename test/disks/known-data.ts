@@ -43,6 +43,11 @@ export class KnownData {
     return copy;
   }
 
+  /** Expects these keys to be gone. */
+  forget(keys: readonly string[]): void {
+    for (const key of keys) this.#entries.set(key, undefined);
+  }
+
   /** Writes all keys again, and deletes another third of the plain ones. */
   async fill(store: Store): Promise<void> {
     const turn = ++this.#count;

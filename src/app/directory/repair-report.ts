@@ -1,10 +1,11 @@
 /** Formats what a repair gives up, and the command line of a repair for other messages. */
-import { SYSTEM_DATABASE } from "../../base/slots/database.ts";
+import { databaseOfQualified, keyOfQualified, SYSTEM_DATABASE } from "../../base/slots/database.ts";
 import { counted } from "../../base/text/figures.ts";
 import { quoteBytes } from "../../resp/reply-text.ts";
-import type { GivenUp, GivenUpKey } from "../../store/repair/given-up.ts";
+import { databasesBySpace, type GivenUp, type GivenUpKey } from "../../store/repair/given-up.ts";
 import type { CutPlan } from "../../store/repair/plan-cut.ts";
-import type { UnreadableTable } from "../../store/repair/unreadable.ts";
+import { listUnreadable, type UnreadableTable } from "../../store/repair/unreadable.ts";
+import type { BlockPlan } from "./give-up-blocks.ts";
 
 export const SHOWN_KEYS_MAX = 20;
 const SHOWN_KEY_BYTES_MAX = 64;
@@ -52,6 +53,28 @@ export function* formatUnreadable(
   yield* keyLines(keys, showsAll);
   const since = createdMs === undefined ? "the last write" : `${TIME_FORMAT.format(createdMs)} UTC`;
   yield `A sound replica has them, and so has a backup that is restorable up to ${since}: ${command} export <backup> keys.rdb --slots ${range}\n\n`;
+}
+
+/** Yields the lines about the keys that go with the damaged blocks. */
+export function* formatBlockPlan(
+  { directory, damaged, keys, losesLabels }: BlockPlan,
+  command: string,
+  showsAll: boolean,
+): Generator<string> {
+  for (const table of listUnreadable(directory, damaged))
+    if (table.database !== SYSTEM_DATABASE)
+      yield* formatUnreadable({ ...table, keys: [] }, command, showsAll);
+  const databaseOf = databasesBySpace(directory);
+  const named = keys.map((key) => ({
+    database: databaseOf(databaseOfQualified(key)),
+    name: keyOfQualified(key),
+  }));
+  yield `Keys that the repair deletes: ${keys.length.toLocaleString("en-US")}\n`;
+  yield* keyLines(named, showsAll);
+  for (const { path, names, holes } of damaged)
+    if (names === undefined)
+      yield `More keys may go, whose names were only in ${counted(holes.length, "block")} of ${path}.\n`;
+  if (losesLabels) yield "The index of labels is built again from the time series.\n";
 }
 
 /** Yields lines. `showsAll`: every key, in full. */

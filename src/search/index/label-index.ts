@@ -37,7 +37,7 @@ import { selectSystemKey } from "./part-file.ts";
 import { type IndexParts, SearchIndex, SWEEP_SHARE, termsOfHead } from "./search-index.ts";
 import { TermKind, termOf, UNREAD } from "./terms.ts";
 
-const INDEX_KEY = Buffer.from("labels");
+export const LABELS_KEY = Buffer.from("labels");
 const DEFINITION: IndexDefinition = {
   name: "labels",
   created: 0,
@@ -64,7 +64,7 @@ export function tagOfLabel(space: number, name: string, value: string): string {
   return `${String.fromCharCode(space)}${name}=${value}`;
 }
 
-function isLabelledSeries(record: RecordView): boolean {
+export function isLabelledSeries(record: RecordView): boolean {
   return contentOf(record) === PageContent.SERIES && hasLabels(record.bytes, record.valueStart);
 }
 
@@ -162,9 +162,9 @@ export class LabelIndex {
     if (this.#cached === null) {
       const { records } = this.#parts;
       const found = new RecordView();
-      selectSystemKey(records, INDEX_KEY);
+      selectSystemKey(records, LABELS_KEY);
       const exists = records.find(found) && contentOf(found) !== 0;
-      this.#cached = exists ? new SearchIndex(DEFINITION, this.#parts, INDEX_KEY) : undefined;
+      this.#cached = exists ? new SearchIndex(DEFINITION, this.#parts, LABELS_KEY) : undefined;
     }
     return this.#cached?.open();
   }
@@ -241,7 +241,7 @@ export class LabelIndex {
   }
 
   #create(): SearchIndex {
-    const index = new SearchIndex(DEFINITION, this.#parts, INDEX_KEY);
+    const index = new SearchIndex(DEFINITION, this.#parts, LABELS_KEY);
     index.create();
     this.#replaceBy(index);
     return index;

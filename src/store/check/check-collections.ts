@@ -9,13 +9,19 @@
  */
 
 import { missingCase } from "../../base/assert.ts";
-import { wordAt } from "../../base/bytes/bytes.ts";
+import { latin1Of, wordAt } from "../../base/bytes/bytes.ts";
 import { BLOOM_TYPE, JSON_TYPE, SERIES_TYPE } from "../../base/record/data-types.ts";
 import { orderHash } from "../../base/record/order-hash.ts";
 import { groupOffsetAt, MARKER_NUMBER } from "../../base/record/part-groups.ts";
-import { CHUNK_SUB_KEY_BYTES, RecordType, VERSION_BYTES } from "../../base/record/record.ts";
-import { SYSTEM_DATABASE, spaceOfSlot } from "../../base/slots/database.ts";
+import {
+  CHUNK_SUB_KEY_BYTES,
+  LOST_CHUNK_BYTES,
+  RecordType,
+  VERSION_BYTES,
+} from "../../base/record/record.ts";
+import { qualifiedKey, SYSTEM_DATABASE, spaceOfSlot } from "../../base/slots/database.ts";
 import { hasSlot, type SlotRange } from "../../base/slots/slot-ranges.ts";
+import { namedVersion } from "../../lsm/keys/chunk-filter.ts";
 import type { RecordView } from "../../lsm/keys/order-key.ts";
 import { dataTypeOf } from "../keyspace/value-types.ts";
 import { decodeSlotMoves } from "../log/slot-moves.ts";
@@ -58,6 +64,7 @@ const HASHED_CONTENTS: readonly number[] = [
   PageContent.SORTED_SET,
   PageContent.HASH,
 ];
+const LOST_CHANGE = "lost a change that could not be applied";
 const SHOWN_KEY_BYTES = 80;
 
 interface Entry {
@@ -247,6 +254,7 @@ class FilterTally implements OwnTally {
 
 class Tally {
   root: Root | undefined = undefined;
+  /** One character a byte. */
   key = "";
   parts = 0;
   /** The order hash of the root. */
@@ -428,7 +436,7 @@ class Tally {
   /** Returns what is wrong with the collection. It may be called once. */
   finish(root: Root): string | undefined {
     const { content, count, first, last } = root;
-    if (Number(content) === LOST_CONTENT) return "lost a change that could not be applied";
+    if (Number(content) === LOST_CONTENT) return LOST_CHANGE;
     if (content === PageContent.PARTS) return undefined;
     for (const [number, record] of this.#ungrouped) this.addPart(number, record);
     // A filter has no records for parts that are all zeros.
@@ -454,6 +462,8 @@ class Tally {
 }
 
 export class CollectionsCheck {
+  /** The keys with a problem, qualified by their key spaces. */
+  readonly brokenKeys: string[] = [];
   readonly #findings: Findings;
   readonly #directory: string;
   /** By version. */
@@ -462,6 +472,8 @@ export class CollectionsCheck {
   /** Slots that are on their way to this node: their collections are not whole yet. */
   #importing: readonly SlotRange[] = [];
   #slot = 0;
+  /** The version of the last long string. Its chunks follow it. */
+  #stringVersion = -1;
 
   constructor(findings: Findings, directory: string) {
     this.#findings = findings;
@@ -474,6 +486,7 @@ export class CollectionsCheck {
     if (record.slot !== this.#slot) this.#endSlot();
     this.#slot = record.slot;
     if (type === RecordType.PAGED) this.#addRoot(record);
+    else if (type === RecordType.CHUNKED) this.#stringVersion = namedVersion(record);
     else if (type === RecordType.CHUNK) this.#addPart(record);
     else if (type === RecordType.SLOT_MOVES) {
       const moves = this.#findings.attempt(() =>
@@ -497,7 +510,7 @@ export class CollectionsCheck {
     tally.root = root;
     tally.hash = hash;
     tally.ownTallyOf(root)?.addRoot(bytes.subarray(valueStart, valueEnd));
-    tally.key = bufferOf(bytes, keyStart, keyEnd).toString("utf8", 0, SHOWN_KEY_BYTES);
+    tally.key = bufferOf(bytes, keyStart, keyEnd).toString("latin1");
     if (tally.parts === partCount(root)) this.#finish(tally, root);
   }
 
@@ -506,7 +519,14 @@ export class CollectionsCheck {
     if (subKey.length !== CHUNK_SUB_KEY_BYTES) return;
     const number = subKey.readUInt32BE(VERSION_BYTES);
     if (number === MARKER_NUMBER) return;
-    const tally = this.#tallyOf(subKey.readUIntBE(0, VERSION_BYTES));
+    const version = subKey.readUIntBE(0, VERSION_BYTES);
+    if (record.valueEnd - record.valueStart === LOST_CHUNK_BYTES) {
+      const key = latin1Of(record.bytes, record.keyStart, record.keyEnd);
+      // A collection then lacks this part. The chunk of a deleted or replaced key is harmless.
+      if (version === this.#stringVersion) this.#report("string", key, LOST_CHANGE);
+      return;
+    }
+    const tally = this.#tallyOf(version);
     if (groupOffsetAt(subKey, 0, subKey.length) === 0) tally.addPart(number, record);
     else tally.addFarPart(number, record);
     const { root } = tally;
@@ -516,11 +536,16 @@ export class CollectionsCheck {
   #finish(tally: Tally, root: Root): void {
     this.#tallies.delete(root.version);
     const problem = tally.finish(root);
-    if (problem !== undefined)
-      this.#problems.push({
-        slot: this.#slot,
-        message: `the collection ${JSON.stringify(tally.key)} has ${problem}`,
-      });
+    if (problem !== undefined) this.#report("collection", tally.key, problem);
+  }
+
+  #report(kind: string, key: string, problem: string): void {
+    const shown = Buffer.from(key, "latin1").toString("utf8", 0, SHOWN_KEY_BYTES);
+    this.brokenKeys.push(qualifiedKey(spaceOfSlot(this.#slot), key));
+    this.#problems.push({
+      slot: this.#slot,
+      message: `the ${kind} ${JSON.stringify(shown)} has ${problem}`,
+    });
   }
 
   /** All parts of a key lie in its slot. Those without a root are chunks of a string, or hidden. */

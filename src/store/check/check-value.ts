@@ -1,6 +1,6 @@
 /** The check of one record's value, by the type that it belongs to. check-collections.ts checks the parts of a key together. */
 
-import { LOST_CHUNK_BYTES, RecordType } from "../../base/record/record.ts";
+import { RecordType } from "../../base/record/record.ts";
 import { SYSTEM_DATABASE, spaceOfSlot } from "../../base/slots/database.ts";
 import type { RecordView } from "../../lsm/keys/order-key.ts";
 import { isSoundFilter } from "../types/bloom/bloom-record.ts";
@@ -35,8 +35,6 @@ export function valueProblem(record: RecordValue): string | undefined {
     );
   // A part with vectors may begin with any bytes.
   if (spaceOfSlot(record.slot) === SYSTEM_DATABASE) return undefined;
-  if (type === RecordType.CHUNK && valueEnd - valueStart === LOST_CHUNK_BYTES)
-    return "lost a change that could not be applied";
   const isBroken = isBrokenStreamRecord(type, bytes, subKeyEnd, valueStart, valueEnd);
   return isBroken ? "a malformed part of a stream" : undefined;
 }

@@ -8,6 +8,7 @@ import { planCut, readDirectory } from "../../../src/store/repair/plan-cut.ts";
 import type { Store } from "../../../src/store/store.ts";
 import { PoisonedFrameError } from "../../../src/wal/frame.ts";
 import { CrashStates } from "../../support/crash-states.ts";
+import { SimulatedClock } from "../../support/simulated-clock.ts";
 import { partsOf } from "../../support/store-parts.ts";
 import type { DiskImage } from "../../support/traced-file-system.ts";
 import {
@@ -266,7 +267,7 @@ test("repair lists 20 keys as text whatever their bytes, and all with --all", as
     },
   });
   const disk = new Disk(image);
-  const run = (...argv: string[]) => {
+  const run = async (...argv: string[]) => {
     let text = "";
     const output = {
       write: (part: string) => {
@@ -278,23 +279,24 @@ test("repair lists 20 keys as text whatever their bytes, and all with --all", as
       stdout: output,
       stderr: output,
       command: "dkv",
+      clock: new SimulatedClock(0),
       userId: 1,
       ownerOf: () => 2,
     };
-    return { status: runRepair([DIRECTORY, ...argv], environment), text };
+    return { status: await runRepair([DIRECTORY, ...argv], environment), text };
   };
-  const { status, text } = run();
+  const { status, text } = await run();
   expect(status).toBe(1);
   expect(text).toContain('db 0   "\\x1b\\xff\\n\\""\n');
   expect(text).toContain('k"… (70,000 bytes)\n');
   expect(text).toContain("and 15 more keys");
   expect(text.length).toBeLessThan(1500);
-  expect(run("--all").text).toContain(`"${LONG_KEY}"\n`);
-  expect(run("--all").text).toContain('"key:29"');
-  expect(run("--yes")).toEqual({
+  expect((await run("--all")).text).toContain(`"${LONG_KEY}"\n`);
+  expect((await run("--all")).text).toContain('"key:29"');
+  expect(await run("--yes")).toEqual({
     status: 2,
     text: expect.stringContaining("Run repair as user 2"),
   });
-  expect(run("--cut-at", "0").status).toBe(2);
+  expect((await run("--cut-at", "0")).status).toBe(2);
   expect(disk.trace).toEqual([]);
 });
