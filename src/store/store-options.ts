@@ -64,6 +64,11 @@ export interface StoreOptions {
   readonly replication?: ReplicationStart;
   /** Returns the time in which the scrub reads all tables; 0 or undefined if there is no scrub. */
   scrubSeconds?(): number;
+  /**
+   * The node's small files by name, each with a function that writes it again if it is damaged, and returns true then.
+   * Without this option the scrub leaves out the log, too.
+   */
+  readonly scrubbedFiles?: Readonly<Record<string, () => boolean>> | undefined;
   /** Set if the node has a backup: the store keeps files for it. */
   readonly backup?: BackupHold | undefined;
   /** Takes the unexpected errors of units. Without it they are fatal. */

@@ -19,7 +19,7 @@
 import { z } from "zod";
 import { xxh64 } from "../base/bytes/checksum.ts";
 import type { FileSystem } from "../base/disk/file-system.ts";
-import { readSmallFile, replaceSmallFile } from "../base/disk/whole-files.ts";
+import { isDamagedFile, readSmallFile, replaceSmallFile } from "../base/disk/whole-files.ts";
 import { CorruptionError } from "../base/errors.ts";
 
 /** Frames from `first` up to the next run's are of `epoch`. */
@@ -92,6 +92,15 @@ export class EpochRuns {
     if ((this.#runs[this.#storedCount]?.first ?? first) >= first) return true;
     // Only a first frame of epoch 0 shows that those before it are of epoch 0, too.
     return this.#runs.every((run) => run.epoch === 0 || run.first > first);
+  }
+
+  /** Returns true if the file was damaged, and has been written again. */
+  mend(fileSystem: FileSystem, directory: string): boolean {
+    const read = () => readEpochs(fileSystem, directory);
+    if (this.#storedCount === 0 || !isDamagedFile(fileSystem, `${directory}/${EPOCHS_FILE}`, read))
+      return false;
+    writeEpochs(fileSystem, directory, this.#runs.slice(0, this.#storedCount));
+    return true;
   }
 
   /** Frames before `first` may be deleted from now on. */

@@ -152,6 +152,10 @@ export class LogFiles {
     return count;
   }
 
+  mendEpochs(): boolean {
+    return this.#epochs.mend(this.#fileSystem, this.#directory);
+  }
+
   /** Covers the files that are kept for others, too: when these have to go, the disk may take no byte. */
   #keepEpochs(firstIndex: number): void {
     try {

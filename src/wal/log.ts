@@ -168,6 +168,11 @@ export class Log {
     return Math.max(this.#segments[0]?.firstIndex ?? this.openIndex, this.#firstSendable);
   }
 
+  /** Returns true if the file EPOCHS was damaged, and has been written again. */
+  mendEpochs(): boolean {
+    return this.#files.mendEpochs();
+  }
+
   get #position(): LogPosition {
     return {
       nextIndex: this.openIndex,

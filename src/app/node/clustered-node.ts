@@ -217,6 +217,7 @@ export class ClusteredNode implements RunningNode {
       logger: this.#log,
       store: {
         ...storeOptions(this.#parts),
+        scrubbedFiles: { USERS: () => this.#users?.mendFile() ?? false },
         backup: archiver?.hold,
         spilledBytes: () => this.#server?.context.spill?.diskBytes ?? 0,
         onCommitted: () => this.#server?.onCommitted(),

@@ -32,11 +32,13 @@ export async function startStandalone(
   const hasStore = hasStoreToKeep(parts);
   let firstStart = hasStore ? undefined : FirstStart.prepare(parts);
   let server: Server | undefined;
+  let mendUsers = () => false;
   const startMs = clock.monotonicMs();
   const { store, recovery } = await openStore({
     ...storeOptions(parts),
     spilledBytes: () => server?.context.spill?.diskBytes ?? 0,
     random: random(STORE_RANDOM_BYTES),
+    scrubbedFiles: { USERS: () => mendUsers() },
     backup: archiver?.hold,
     onCommitted: () => server?.onCommitted(),
   });
@@ -50,7 +52,7 @@ export async function startStandalone(
   const listening = new Server({ ...serverOptions(parts), store, onInput: () => keeper.wake() });
   server = listening;
   watchBackup(archiver, listening.context);
-  storeUsersInFile(parts, listening.context.users, logger.child("server"), (users) =>
+  mendUsers = storeUsersInFile(parts, listening.context.users, logger.child("server"), (users) =>
     backup?.keepUsers(users),
   );
   const stop = async (): Promise<void> => {

@@ -4,6 +4,7 @@
  *     a server by itself     with aclfile or user lines: in memory, as in Redis. Otherwise in the file USERS
  *     a node of a cluster    in ZooKeeper. A cluster without users takes those of the configuration, or else those of USERS
  */
+import { isDamagedFile } from "../../base/disk/whole-files.ts";
 import { DiskError, StartupError } from "../../base/errors.ts";
 import type { Logger } from "../../base/logger.ts";
 import { CommandError } from "../../base/reply-errors.ts";
@@ -81,20 +82,30 @@ function withKnownRules<T>(action: () => T): T {
   }
 }
 
-/** For a server by itself. Calls `onStored` after each change of the file. Throws StartupError. */
+/** Returns true if the file was damaged, and has been written again. */
+function mendFile({ fileSystem, directory }: Place, stored: StoredUsers | undefined): boolean {
+  const read = () => readUsersFile(fileSystem, directory);
+  if (stored === undefined || !isDamagedFile(fileSystem, `${directory}/${USERS_FILE}`, read))
+    return false;
+  writeUsersFile(fileSystem, directory, stored);
+  return true;
+}
+
+/** For a server by itself. Calls `onStored` after each change of the file. Returns the scrub's function for it. Throws StartupError. */
 export function storeUsersInFile(
   place: Place & Pick<NodeParts, "config">,
   users: Users,
   logger: Logger,
   onStored?: (lines: UserLines) => void,
-): void {
+): () => boolean {
   const { fileSystem, directory, config } = place;
   if (users.configured !== undefined) {
     if (setAside(place)) logger.warn({}, FILE_UNUSED);
-    return;
+    return () => false;
   }
+  let stored = readOwn(place);
   try {
-    withKnownRules(() => users.install(readOwn(place)?.lines ?? new Map()));
+    withKnownRules(() => users.install(stored?.lines ?? new Map()));
   } catch (error) {
     if (!(error instanceof CommandError)) throw error;
     const advice = "start the version of dkv that has written it";
@@ -111,6 +122,7 @@ export function storeUsersInFile(
     try {
       isInDoubt = true;
       writeUsersFile(fileSystem, directory, { clusterId: "", lines });
+      stored = { clusterId: "", lines };
       isInDoubt = false;
     } catch (error) {
       throw error instanceof DiskError
@@ -121,6 +133,7 @@ export function storeUsersInFile(
     onStored?.(lines);
   };
   users.store = { change: async (edit) => store(edit(users.lines)) };
+  return () => mendFile(place, stored);
 }
 
 export interface NodeUsersParts extends Place, Omit<ClusterUsersOptions, "install"> {
@@ -135,6 +148,8 @@ export class NodeUsers {
   readonly #cluster: ClusterUsers;
   #users!: Users;
   #hasInstalled = false;
+  /** The content that the file should have. */
+  #copy: StoredUsers | undefined = undefined;
   /** The users as the cluster has stored them. */
   #stored: UserLines = new Map();
 
@@ -148,6 +163,10 @@ export class NodeUsers {
 
   get held(): ClusterUsers["held"] {
     return this.#cluster.held;
+  }
+
+  mendFile(): boolean {
+    return mendFile(this.#parts, this.#copy);
   }
 
   /** Waits for the coordinator, or until `lost` shows that it lacks the cluster. Throws StartupError. */
@@ -223,6 +242,7 @@ export class NodeUsers {
     withKnownRules(() => this.#users.install(this.#protect(lines)));
     const isNewDefault = lines.get(DEFAULT_USER) !== this.#stored.get(DEFAULT_USER);
     this.#stored = lines;
+    this.#copy = { clusterId, version, lines };
     if (isNewDefault) this.#compareRequirepass(lines);
     try {
       if (this.#hasInstalled || !this.#compareAtFirst(lines, version))

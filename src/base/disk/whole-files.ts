@@ -1,6 +1,6 @@
 /** Reads, writes and measures files in one call. */
 import { dirname } from "node:path";
-import { isBadSector } from "../errors.ts";
+import { CorruptionError, isBadSector } from "../errors.ts";
 import type { FileSystem } from "./file-system.ts";
 
 /** Returns the whole of a small file, or its first `bytesMax`. */
@@ -71,6 +71,22 @@ export function hasContent(fileSystem: FileSystem, path: string, text: string): 
     return `${bytes.subarray(0, file.read(bytes, 0))}` === text;
   } catch (error) {
     if (isBadSector(error)) return false;
+    throw error;
+  } finally {
+    file.close();
+  }
+}
+
+/** Returns true if the file exists, and `read` meets corruption or a bad sector in it, past the page cache. */
+export function isDamagedFile(fileSystem: FileSystem, path: string, read: () => unknown): boolean {
+  if (!fileSystem.exists(path)) return false;
+  const file = fileSystem.open(path, "read");
+  try {
+    file.dropCached?.();
+    read();
+    return false;
+  } catch (error) {
+    if (error instanceof CorruptionError || isBadSector(error)) return true;
     throw error;
   } finally {
     file.close();

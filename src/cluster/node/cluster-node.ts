@@ -299,6 +299,10 @@ export class ClusterNode {
       fileSystem,
       directory,
       clock,
+      scrubbedFiles: options.store.scrubbedFiles && {
+        ...options.store.scrubbedFiles,
+        MEMBER: () => joined.file.mend(options.events.onFatal),
+      },
       random: joined.storeRandom,
       segmentBytes: joined.segmentBytes,
       unitBytesMax: unitBytesMaxOf(options.store.unitBytesMax ?? 0, joined.segmentBytes),

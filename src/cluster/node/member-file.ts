@@ -15,7 +15,7 @@ import { z } from "zod";
 import { assert } from "../../base/assert.ts";
 import { xxh64 } from "../../base/bytes/checksum.ts";
 import type { File, FileSystem } from "../../base/disk/file-system.ts";
-import { readSmallFile } from "../../base/disk/whole-files.ts";
+import { isDamagedFile, readSmallFile } from "../../base/disk/whole-files.ts";
 import { CorruptionError, DiskFullError } from "../../base/errors.ts";
 import { isSameBoot } from "../../base/process/host.ts";
 import { ID } from "../coordination/paths.ts";
@@ -155,6 +155,14 @@ export class MemberFile {
   setExposed(isExposed: boolean): Promise<void> {
     if (isExposed === this.#state.isExposed) return this.#writing;
     return this.#replace({ ...this.#state, isExposed });
+  }
+
+  /** Returns true if the file is damaged, and is being written again. */
+  mend(onError: (error: Error) => void): boolean {
+    const read = () => MemberFile.open(this.#fileSystem, this.#directory);
+    if (!isDamagedFile(this.#fileSystem, this.#path, read)) return false;
+    this.#replace(this.#state).catch(onError);
+    return true;
   }
 
   #replace(state: MemberState): Promise<void> {

@@ -2,8 +2,8 @@
  * The scrub: verifies all tables once in a period, at an even rate, so that damage is found while sound copies exist.
  *
  * A round takes the tables that existed at its start, by ascending id. The file tables/SCRUB has its place, so that a restart
- * continues there. It is never synced: without it a new round begins. A round ends with IDENTITY and the manifest, which
- * only a start would read otherwise. These are written again from memory if they are damaged.
+ * continues there. It is never synced: without it a new round begins. A round ends with the small files and the manifest, which
+ * only a start would read otherwise. These are written again from memory if they are damaged. The kept log follows (log-scrub.ts).
  *
  *     <id of the current table> <offset in it> <highest id of the round> <end of the last round, in Unix seconds>\n
  */
@@ -13,6 +13,7 @@ import { DiskError } from "../../base/errors.ts";
 import { LevelSummary } from "../../lsm/manifest/level-pieces.ts";
 import { listsAround, type TableMeta } from "../../lsm/manifest/version-edit.ts";
 import type { StoreParts } from "../store-parts.ts";
+import { LogScrub } from "./log-scrub.ts";
 
 export const SCRUB_FILE = "SCRUB";
 const PLACE = /^(\d{1,15}) (\d{1,15}) (\d{1,15}) (\d{1,15})\n$/;
@@ -43,8 +44,9 @@ function combine(parts: readonly LeftTables[]): LeftTables {
 }
 
 export class Scrub {
-  readonly #parts: Pick<StoreParts, "identity" | "lsm" | "options">;
+  readonly #parts: Pick<StoreParts, "identity" | "log" | "lsm" | "options">;
   readonly #path: string;
+  readonly #keptLog: LogScrub;
   #tableId = 0;
   #offset = 0;
   /** 0 between two rounds. */
@@ -65,9 +67,10 @@ export class Scrub {
   /** True from start() to the end of that round. */
   isRequested = false;
 
-  constructor(parts: Pick<StoreParts, "identity" | "lsm" | "options">) {
+  constructor(parts: Pick<StoreParts, "identity" | "log" | "lsm" | "options">) {
     const { fileSystem, directory } = parts.options;
     this.#parts = parts;
+    this.#keptLog = new LogScrub(parts);
     this.#path = `${directory}/tables/${SCRUB_FILE}`;
     if (!fileSystem.exists(this.#path)) return;
     ifDiskAllows(() => {
@@ -91,6 +94,7 @@ export class Scrub {
   /** Called once a second. */
   tick(): void {
     const { lsm, options } = this.#parts;
+    this.#keptLog.tick();
     const periodSeconds = options.scrubSeconds?.() ?? 0;
     const rate = Math.max(
       periodSeconds === 0 ? 0 : lsm.bytes / periodSeconds,
@@ -103,7 +107,7 @@ export class Scrub {
   }
 
   #step(): void {
-    const { identity, lsm, options } = this.#parts;
+    const { lsm, options } = this.#parts;
     const { levels, corruption } = lsm;
     if (!corruption.isIdle) return;
     this.#steppedAt = this.#seconds;
@@ -119,7 +123,7 @@ export class Scrub {
       this.lastRoundTime = Math.floor(options.clock.wallMs() / 1000);
       this.#save();
       corruption.scrubManifest();
-      ifDiskAllows(() => identity.mend() && corruption.noteRepair("IDENTITY", options.directory));
+      this.#scrubOtherFiles();
       return;
     }
     const end = this.#read(table);
@@ -127,6 +131,17 @@ export class Scrub {
     this.progress = 1 - (left.bytes - end) / lsm.bytes;
     if (this.#seconds - this.#savedAt >= SAVE_SECONDS) this.#save();
     if (end === table.bytes) void corruption.running?.then(() => this.#step());
+  }
+
+  #scrubOtherFiles(): void {
+    const { identity, log, lsm, options } = this.#parts;
+    const others = options.scrubbedFiles && {
+      ...options.scrubbedFiles,
+      EPOCHS: () => log.mendEpochs(),
+    };
+    for (const [name, mend] of Object.entries({ IDENTITY: () => identity.mend(), ...others }))
+      ifDiskAllows(() => mend() && lsm.corruption.noteRepair(name, options.directory));
+    if (others !== undefined) this.#keptLog.start();
   }
 
   /** Begins to read the bytes that are due. Returns their end. */

@@ -19,6 +19,7 @@ import { readUsersFile, writeUsersFile } from "../../../src/store/directory/user
 import { CLUSTER_ID, clusterOf } from "../../cluster/recovery/reports.ts";
 import { idOf, UsersWorld } from "../../cluster/users/users-world.ts";
 import { TraceLogger } from "../../sim/cluster/trace-logger.ts";
+import { flipBitAt } from "../../support/disk-damage.ts";
 import { MemoryFileSystem } from "../../support/memory-file-system.ts";
 import { SimulatedClock } from "../../support/simulated-clock.ts";
 
@@ -29,13 +30,13 @@ function start(fileSystem: MemoryFileSystem, ...argv: string[]) {
   const config = Config.load({ argv, environment: {} });
   const clock = new SimulatedClock(0);
   const users = new Users({ config, clock, clients: () => [], warn: () => undefined });
-  storeUsersInFile(
+  const mend = storeUsersInFile(
     { fileSystem, directory, config },
     users,
     new TraceLogger((line) => lines.push(line)),
   );
   const become = (name: string, rules = "on") => users.store.change(() => new Map([[name, rules]]));
-  return { become, lines, names: () => [...users.lines.keys()] };
+  return { become, mend, lines, names: () => [...users.lines.keys()] };
 }
 
 function withUser(rules = "on"): MemoryFileSystem {
@@ -207,4 +208,15 @@ test("a node's file has the version of its rules, also if 0.3.0 has written the 
   world.settled(users.store.change(() => new Map([["b", "on"]])));
   expect(versionInFile()).toBeGreaterThan(first);
   expect(versionInFile()).toBe(world.document!.usersVersion);
+});
+
+test("the scrub writes a damaged file again, with the users that were stored last", async () => {
+  const fileSystem = withUser();
+  const server = start(fileSystem);
+  for (const name of ["old", "new"]) {
+    flipBitAt(fileSystem, `${directory}/USERS`, 40);
+    expect([server.mend(), server.mend()]).toEqual([true, false]);
+    expect([...readUsersFile(fileSystem, directory)!.lines.keys()]).toEqual([name]);
+    await server.become("new");
+  }
 });
