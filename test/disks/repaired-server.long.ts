@@ -53,11 +53,24 @@ test("search follows the deletions, and the index of labels is built again", asy
       ...each((at) => `HSET doc:${at} n ${at} x <${at}>`),
     );
     await ask("SELECT 1", ...each((at) => `TS.CREATE series:${at} LABELS kind all name room${at}`));
+    await ask(
+      "SELECT 0",
+      "FT.CREATE words PREFIX 1 word: SCHEMA t TEXT",
+      ...each((at) => `HSET word:${at} t ZEBRA${at}`),
+    );
     await ask("SELECT 2", `SET long <long>${"x".repeat(100_000)}`, "SWAPDB 2 3", "COMPACT");
     while (/compact_in_progress:1/.test(`${await ask("INFO everything")}`)) await Bun.sleep(50);
   });
-  for (const text of ["<300>", "<long>", "name=room300"]) spoil(text);
+  for (const text of ["<300>", "<long>", "zebra300", "name=room300"]) spoil(text);
+  expect(run("repair", "--give-up-blocks", "--yes")).toEqual({
+    status: 2,
+    text: expect.stringContaining("FT.DROPINDEX"),
+  });
   const before = await withServer(async (ask) => {
+    expect(await ask("FT.DROPINDEX words", "ACL SETUSER app on")).toEqual(["OK", "OK"]);
+    flipBitAt(new DiskFileSystem(), `${directory}/USERS`, 40);
+    await ask("SCRUB", ...each((at) => `SET word:${at} replaced`));
+    while (/scrub_requested:1/.test(`${await ask("INFO everything")}`)) await Bun.sleep(50);
     const documents = await ask(...each((at) => `HGET doc:${at} n`));
     expect(
       JSON.stringify(
@@ -90,7 +103,10 @@ test("search follows the deletions, and the index of labels is built again", asy
   expect(run("check")).toMatchObject({ status: 0 });
   await withServer(async (ask) => {
     expect(await ask(...each((at) => `HGET doc:${at} n`))).toEqual(before);
-    expect(await ask("DBSIZE", "FT.SEARCH docs * LIMIT 0 0")).toEqual([keptCount, [keptCount]]);
+    expect(await ask("DBSIZE", "FT.SEARCH docs * LIMIT 0 0")).toEqual([
+      keptCount + COUNT,
+      [keptCount],
+    ]);
     expect((await ask("SELECT 1", "TS.QUERYINDEX kind=all"))[1]).toHaveLength(COUNT);
     expect(`${await ask("INFO everything")}`).toContain("disk_health:sound");
   });
