@@ -16,7 +16,7 @@ import { listGivenUp } from "../../store/repair/given-up.ts";
 import { planCut, readDirectory } from "../../store/repair/plan-cut.ts";
 import { listUnreadable } from "../../store/repair/unreadable.ts";
 import { type Printed, parseArguments } from "../shared/command-arguments.ts";
-import { giveUpBlocks, planBlocks } from "./give-up-blocks.ts";
+import { type BlockPlan, giveUpBlocks, planBlocks } from "./give-up-blocks.ts";
 import {
   formatBlockPlan,
   formatGivenUp,
@@ -140,7 +140,12 @@ async function repairBlocks(
       "a frame of the log is poisoned. Run repair without --give-up-blocks first",
     );
   const scratch = makeScratchDirectory();
-  const plan = await planBlocks(repaired, clock, scratch).finally(() => removeTree(scratch));
+  let plan: BlockPlan | undefined;
+  try {
+    plan = await planBlocks(repaired, clock, scratch);
+  } finally {
+    await removeTree(scratch);
+  }
   if (plan === undefined) {
     stdout.write("No table is corrupt and no key is lost, so nothing was changed.\n");
     return EXIT_DONE;
