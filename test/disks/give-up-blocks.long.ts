@@ -155,9 +155,10 @@ test("a loss of power at any step shows no older value, and the same repair fini
   rest.forget(plan.keys);
   const states = new CrashStates(disk);
   const seen = new Set<string>();
+  let draws = 0;
   for (const [at, { change }] of disk.trace.entries()) {
     states.add(change);
-    const all = [...states.states(() => 0.4)];
+    const all = [...states.states(() => (++draws * 0.618) % 1)];
     const state = all[at % all.length]!;
     const print = [...state.image]
       .map(([path, bytes]) => `${path}${Bun.hash(bytes)}`)
