@@ -86,6 +86,7 @@ async function expectSoundWithout(disk: Disk, data: KnownData, keys: readonly st
 }
 
 test.each([
+  ["no other version", ["fill", "touch"]],
   ["older pages and chunks", ["fill", "patch", "touch"]],
   ["older values, deleted keys and patches in the log", ["fill", "fill", "patch"]],
 ] as const)(
