@@ -105,5 +105,5 @@ test("timeArgument adds and scales within int64", () => {
   expect(ahead("7", PX)).toBe(NOW + 3_600_004);
   expect(ahead("281474976710", EX)).toBe(EXPIRY_MAX);
   expect(at(NOW + 60_000, NOW)("7", PX)).toBe(NOW + 60_004);
-  expect(at(NOW + 1000, NOW)("7", PX)).toBe(NOW + 1007);
+  expect(at(NOW + 999, NOW)("7", PX)).toBe(NOW + 1006);
 });
