@@ -9,7 +9,6 @@ import * as path from "node:path";
 import type { MemberClass } from "./abstract-cluster.ts";
 
 const SOURCE = path.join(import.meta.dirname, "../../../src/cluster/replication");
-const BASE = path.join(import.meta.dirname, "../../../src/base");
 
 export interface PlantedBug {
   readonly name: string;
@@ -204,7 +203,7 @@ export async function loadWithBug(bug: PlantedBug): Promise<MemberClass> {
         if (places !== 1) throw new Error(`${bug.name}: the text is there ${places} times`);
         text = text.replace(bug.correct, () => bug.wrong);
       }
-      fs.writeFileSync(path.join(folder, file), text.replaceAll("../../base/", `${BASE}/`));
+      fs.writeFileSync(path.join(folder, file), text.replaceAll("../../", `${SOURCE}/../../`));
     }
     const module = (await import(path.join(folder, "member.ts"))) as { Member: MemberClass };
     return module.Member;
