@@ -368,7 +368,7 @@ describe("a long script", () => {
     const { log, options } = partsOf(writer().store);
     const { reply } = await hold(await connect(), waiting(WRITE_WIDE));
     await holds("the unit is wide", () => log.unitBytes > log.unitBytesMax);
-    using _ = spyOn(options.fileSystem, "freeBytes").mockReturnValue(log.unitBytesMax);
+    using _ = spyOn(options.fileSystem, "freeBytes").mockReturnValue(log.unitBytesMax / 2);
     await go();
     expect(await reply).toStartWith("-MISCONF The disk has no room for so large a write");
     expect(await ask("EXISTS", "n")).toBe(0);
