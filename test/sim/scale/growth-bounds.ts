@@ -5,6 +5,8 @@ import type { ClusterCosts } from "./cluster-costs.ts";
 
 /** A node reads changes together if they come close enough, so counts vary with timing. */
 const COUNT_SLACK = 1.25;
+/** A move makes three changes of sets. If it is quick, a node gets one notification for two of them. */
+const MOVE_NOTIFICATION_SLACK = 1.5;
 const FAILOVER_FACTOR_MAX = 1.2;
 /** Less than a heartbeat of a writer. One round of reads by 300 nodes takes the ensemble 2.4 s. */
 const CLAIM_WAIT_MS_MAX = 50;
@@ -29,7 +31,10 @@ export function testGrowth(costs: () => { small: ClusterCosts; large: ClusterCos
       const [few, many] = [small[event].tally, large[event].tally];
       expect(few.count("transaction")).toBeGreaterThan(0);
       expect(many.requests).toBeLessThanOrEqual(factorMax * few.requests);
-      expect(many.count("notification")).toBeLessThanOrEqual(factorMax * few.count("notification"));
+      const slack = event === "move" ? MOVE_NOTIFICATION_SLACK : COUNT_SLACK;
+      expect(many.count("notification") / large.sets).toBeLessThanOrEqual(
+        (slack * few.count("notification")) / small.sets,
+      );
     },
   );
 
