@@ -27,6 +27,8 @@ export async function runUnit<T>(
   for (;;) {
     if (!goesOn()) return "refused";
     store.beginBatch();
+    // As the dispatcher does: background work leaves any database selected.
+    store.database = 0;
     store.beginUnit(work);
     try {
       const result = action();
