@@ -280,6 +280,10 @@ export class Lsm {
     return joined(this.#tables.state.levels);
   }
 
+  hasTable(id: number): boolean {
+    return this.#tables.version.handles.has(id);
+  }
+
   /** Records in tables that carry an expiry, for statistics. */
   expiring(nowMs: number): ExpirySummary {
     return summarizeExpiry(this.#tables.state.levels, nowMs);

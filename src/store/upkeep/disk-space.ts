@@ -203,14 +203,14 @@ export class DiskSpace {
   }
 
   #measureTables(): void {
-    let counted: Set<number> | undefined;
+    const counted = new Set<number>();
     for (const holder of ["copy", "export", "backup"] as const) {
       this.#mergedBytes[holder] = 0;
       for (const { number, bytes } of this.#holds[holder]?.logFiles ?? [])
         if (number < this.#parts.log.segments[0]!.number) this.#mergedBytes[holder] += bytes;
       for (const { id, bytes } of this.#holds[holder]?.tables ?? []) {
-        counted ??= new Set(this.#parts.lsm.tables.map((table) => table.id));
-        if (!counted.has(id)) this.#mergedBytes[holder] += bytes;
+        if (this.#parts.lsm.hasTable(id) || counted.has(id)) continue;
+        this.#mergedBytes[holder] += bytes;
         counted.add(id);
       }
     }
