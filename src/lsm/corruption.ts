@@ -149,9 +149,9 @@ export class Corruption {
   }
 
   /** Begins to verify the bytes [start, end) of a current table. REQUIRES: isIdle. */
-  scrub(table: TableMeta, start: number, end: number): void {
+  scrub(table: TableMeta, start: number, end: number, bytesPerSecond = 0): void {
     this.#start(async () => {
-      const damage = await this.#verify(table, start, end);
+      const damage = await this.#verify(table, start, end, bytesPerSecond);
       if (damage !== undefined) this.suspect(damage.path);
     });
   }
@@ -216,12 +216,21 @@ export class Corruption {
     table: TableMeta,
     start: number,
     end: number,
+    bytesPerSecond = 0,
   ): Promise<CorruptionError | undefined> {
     const { executor, directory } = this.#options;
     const release = this.#tables.retain([table]);
     try {
       const isSuspect = this.#tables.suspects.has(table.id);
-      await executor.run({ kind: "verify", directory, table, isSuspect, start, end });
+      await executor.run({
+        kind: "verify",
+        directory,
+        table,
+        isSuspect,
+        start,
+        end,
+        bytesPerSecond,
+      });
       return undefined;
     } catch (error) {
       if (error instanceof CorruptionError) return error;

@@ -23,9 +23,19 @@ export class VerifiedTableBytes {
 
   /** Fills `into` from `start`. Throws CorruptionError or DiskError. */
   read(into: Uint8Array, start: number): void {
+    this.#verify(this.#fill(into, start), start);
+  }
+
+  /** As read(), in pieces. Yields the length of each. */
+  *readInPieces(into: Uint8Array, start: number, pieceBytes: number): Generator<number> {
+    for (let at = 0; at < into.length; at += pieceBytes)
+      yield this.#fill(into.subarray(at, at + pieceBytes), start + at).length;
+    this.#verify(into, start);
+  }
+
+  #verify(into: Uint8Array, start: number): void {
     const { path } = this.#file;
     const end = start + into.length;
-    this.#fill(into, start);
     // A part that reaches beyond `into` is completed from the file.
     const whole = (offset: number, bytes: number): Uint8Array => {
       const inside = into.subarray(Math.max(0, offset - start), offset + bytes - start);

@@ -59,7 +59,7 @@ export class JobRunner {
 
   add(job: StorageJob, outcome: JobOutcome): void {
     const isLong = job.kind === "compact";
-    const bytesPerSecond = isLong ? job.bytesPerSecond : 0;
+    const bytesPerSecond = "bytesPerSecond" in job ? job.bytesPerSecond : 0;
     const mergeShare = job.kind === "flush" ? (job.mergeShare ?? 0) : 0;
     const task = {
       kind: job.kind,
@@ -88,7 +88,7 @@ export class JobRunner {
         task.outcome.resolve(step.value);
       } else if (hasShort) {
         this.#mergeCreditBytes += queue === this.#long ? -step.value : step.value * task.mergeShare;
-      } else if (task.bytesPerSecond > 0) {
+      } else if (task.bytesPerSecond > 0 && (queue === this.#long || this.#hasOneJob)) {
         this.restMs = (step.value * 1000) / task.bytesPerSecond;
       }
     } catch (error) {
@@ -96,6 +96,10 @@ export class JobRunner {
       task.outcome.reject(error as Error);
     }
     return true;
+  }
+
+  get #hasOneJob(): boolean {
+    return this.#keyCounts.length + this.#long.length + this.#counting.length === 1;
   }
 
   #nextBesideShort(): Task[] {

@@ -137,6 +137,8 @@ export interface VerifyJob {
   readonly directory: string;
   readonly table: TableMeta;
   readonly isSuspect: boolean;
+  /** Holds while the thread has no other job. 0: no limit. */
+  readonly bytesPerSecond: number;
   /** The bytes [start, end) of its file. */
   readonly start: number;
   readonly end: number;

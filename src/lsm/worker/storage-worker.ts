@@ -25,6 +25,8 @@ declare const self: Worker;
 const TABLE_MEMORY_SHARE = 0.1;
 /** A full collection takes longer than the flush of a small segment, so jobs that follow each other share one. */
 const COLLECTION_INTERVAL_MS = 1000;
+/** A step of the scrub leaves little garbage, and a collection after each would show in the p99 (`bench latency --only scrub`). */
+const SCRUB_INTERVAL_MS = 30_000;
 /** While the process has little room, they also run within a job. The other thread's guard takes this one's garbage for live data. */
 const SHORT_INTERVAL_MS = 200;
 
@@ -39,6 +41,7 @@ let resting: Timer | undefined;
 let closing = false;
 let collectedAtMs = Number.NEGATIVE_INFINITY;
 let collection: Timer | undefined;
+let intervalMs = COLLECTION_INTERVAL_MS;
 
 function send(response: WorkerResponse): void {
   self.postMessage(response);
@@ -47,7 +50,7 @@ function send(response: WorkerResponse): void {
 /** A job's arrays are garbage when it ends, and this thread may rest for long. */
 function collectSoon(): void {
   collection?.cancel();
-  const waitMs = collectedAtMs + COLLECTION_INTERVAL_MS - clock.monotonicMs();
+  const waitMs = collectedAtMs + intervalMs - clock.monotonicMs();
   if (waitMs > 0) {
     guard?.look();
     collection = clock.after(waitMs, collectSoon);
@@ -60,6 +63,7 @@ function collect(): void {
   memory.collect();
   if (guard?.isShort) memory.trimHeap(false);
   collectedAtMs = clock.monotonicMs();
+  if (!pumping) intervalMs = SCRUB_INTERVAL_MS;
 }
 
 function pump(): void {
@@ -104,6 +108,7 @@ self.onmessage = (event: MessageEvent<WorkerRequest>) => {
     closing = true;
   } else {
     const { id, job, levels } = request;
+    if (job.kind !== "verify") intervalMs = COLLECTION_INTERVAL_MS;
     runner.add(
       { ...job, ...(levels && { levels: sent.unpack(levels) }) },
       {

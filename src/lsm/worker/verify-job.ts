@@ -7,6 +7,8 @@ import { EMPTY_RESULT, type JobSteps, type VerifyJob } from "./storage-job.ts";
 import type { TablePool } from "./table-pool.ts";
 
 const STEP_BYTES = 1024 * 1024;
+/** Longer reads show in the p99 of clients (`bench latency --only scrub`). */
+const PACED_PIECE_BYTES = 128 * 1024;
 
 export function* runVerify(job: VerifyJob, pool: TablePool): JobSteps {
   const { directory, table, start, end } = job;
@@ -15,10 +17,9 @@ export function* runVerify(job: VerifyJob, pool: TablePool): JobSteps {
   const buffer = new Uint8Array(Math.min(STEP_BYTES, end - start));
   try {
     const bytes = new VerifiedTableBytes({ path, read: file.readUncached.bind(file) }, table.bytes);
-    for (let at = start; at < end; at += STEP_BYTES) {
-      bytes.read(buffer.subarray(0, end - at), at);
-      yield 0;
-    }
+    const pieceBytes = job.bytesPerSecond === 0 ? STEP_BYTES : PACED_PIECE_BYTES;
+    for (let at = start; at < end; at += STEP_BYTES)
+      yield* bytes.readInPieces(buffer.subarray(0, end - at), at, pieceBytes);
     // The disk is right, so the wrong bytes that a reader has met may be in the page cache.
     if (job.isSuspect) file.dropCached();
     return EMPTY_RESULT;

@@ -22,6 +22,8 @@ const PLACE_BYTES_MAX = 64;
 const STEP_BYTES_MIN = 4 * 1024 * 1024;
 /** … or this long. */
 const STEP_SECONDS_MAX = 600;
+/** The reads of the bytes that are due are spread over this time. */
+const SPREAD_SECONDS = 0.5;
 const DUE_BYTES_MAX = 256 * 1024 * 1024;
 const REQUESTED_BYTES_PER_SECOND = 64 * 1024 * 1024;
 const SAVE_SECONDS = 60;
@@ -148,7 +150,8 @@ export class Scrub {
   #read(table: TableMeta): number {
     const start = table.id === this.#tableId && this.#offset < table.bytes ? this.#offset : 0;
     const end = Math.min(table.bytes, start + Math.max(1, Math.ceil(this.#dueBytes)));
-    this.#parts.lsm.corruption.scrub(table, start, end);
+    const pace = this.isRequested ? 0 : Math.max(STEP_BYTES_MIN, this.#dueBytes) / SPREAD_SECONDS;
+    this.#parts.lsm.corruption.scrub(table, start, end, pace);
     this.#dueBytes -= end - start;
     this.#tableId = end === table.bytes ? table.id + 1 : table.id;
     this.#offset = end % table.bytes;

@@ -1,10 +1,12 @@
 import { expect, test } from "bun:test";
 import { RecordType } from "../../../src/base/record/record.ts";
 import { STORED_SLOT_COUNT } from "../../../src/base/slots/database.ts";
+import { JobRunner } from "../../../src/lsm/worker/job-runner.ts";
 import { InlineExecutor } from "../../../src/lsm/worker/storage-executor.ts";
 import { ArenaBuilder } from "../../support/arena.ts";
 import { MemoryFileSystem } from "../../support/memory-file-system.ts";
 import { openLsm } from "../lsm-support.ts";
+import { openManyTables } from "../many-tables.ts";
 
 const KEYS = 4000;
 const VALUE = "v".repeat(1000);
@@ -52,4 +54,25 @@ test("a merge advances during a flush under pressure, and the debt falls before 
   const { pending } = await flushBesideMerge(1);
   expect(pending).toEqual(pending.toSorted((a, b) => b - a));
   expect(pending[0]! - pending.at(-1)!).toBeWithin(500_000, 2_000_000);
+});
+
+test("a scrub's job rests between its reads only while no other job waits", async () => {
+  const fileSystem = new MemoryFileSystem();
+  const directory = "/tables";
+  const lsm = openManyTables(
+    { fileSystem, directory, executor: new InlineExecutor(fileSystem) },
+    1,
+  );
+  const [table] = lsm.tables;
+  const range = { table, start: 0, end: table.bytes, bytesPerSecond: table.bytes };
+  const runner = new JobRunner(fileSystem);
+  const outcomes = [Promise.withResolvers(), Promise.withResolvers()];
+  for (const outcome of outcomes)
+    runner.add({ kind: "verify", directory, isSuspect: false, ...range }, outcome);
+  const rests = [];
+  while (runner.step()) rests.push(runner.restMs);
+  await Promise.all(outcomes.map(({ promise }) => promise));
+  expect(rests).toEqual([0, 0, 1000, 0]);
+  runner.close();
+  await lsm.close();
 });
