@@ -81,6 +81,8 @@ export interface StandIn extends Place {
 class Queue extends Set<Wait | StandIn> {
   /** The number of the key's last write. */
   lastWrite = 0;
+  /** True if it stands for all keys that one client alone waits for. A queue for each of a million keys makes collections long. */
+  isShared = false;
 }
 
 export class BlockedClients {
@@ -233,7 +235,7 @@ export class BlockedClients {
 
   #touchName(key: string): void {
     countWork(1);
-    const queue = this.#queues.get(key);
+    const queue = this.#ownQueueOf(key);
     if (queue === undefined) return;
     queue.lastWrite = ++this.#writes;
     this.#note(key);
@@ -368,11 +370,21 @@ export class BlockedClients {
   }
 
   #enqueue(wait: Wait | StandIn): void {
+    const alone = new Queue().add(wait);
+    alone.isShared = wait.keys.size > 1;
     for (const key of wait.keys) {
       countWork(1);
-      const queue = this.#queues.get(key) ?? new Queue();
-      this.#queues.set(key, queue.add(wait));
+      this.#queues.set(key, this.#ownQueueOf(key)?.add(wait) ?? alone);
     }
+  }
+
+  /** Returns the key's queue for a change that concerns no other key. */
+  #ownQueueOf(key: string): Queue | undefined {
+    const queue = this.#queues.get(key);
+    if (queue?.isShared !== true) return queue;
+    const own = new Queue(queue);
+    this.#queues.set(key, own);
+    return own;
   }
 
   #dequeue(wait: Wait | StandIn): void {

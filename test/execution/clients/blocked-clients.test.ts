@@ -1,5 +1,7 @@
 /** Clients that wait for elements, over sockets, with the server as a process. What they are answered: golden/compat/blocking.txt. */
+import { heapStats } from "bun:jsc";
 import { afterAll, beforeAll, beforeEach, expect, test } from "bun:test";
+import { BlockedClients } from "../../../src/execution/clients/blocked-clients.ts";
 import { SimRandom } from "../../sim/random.ts";
 import { DKV } from "../../support/dkv-program.ts";
 import {
@@ -260,4 +262,26 @@ test("a consumer of a group learns that its stream has expired, although no comm
   const client = await waiting(..."XREADGROUP GROUP g c BLOCK 0 STREAMS s >".split(" "));
   await ask(admin, "PEXPIRE", "s", "1");
   expect(Buffer.from((await client.reply())!).toString()).toStartWith("-UNBLOCKED");
+});
+
+test("a wait for many keys takes few objects, and a later wait joins it only at its own key", () => {
+  const blocked = new BlockedClients();
+  const turns = [];
+  const wait = (name, keys) =>
+    blocked.addStandIn({ keys, passesOn: true }, 0, false, () => turns.push(name));
+  const keys = Array.from({ length: 10_000 }, (_, at) => `${at}`);
+  const setCount = () => heapStats().objectTypeCounts.Set;
+  Bun.gc(true);
+  const before = setCount();
+  const wide = wait("wide", keys);
+  expect(setCount() - before).toBeLessThan(100);
+  wait("narrow", ["1"]);
+  blocked.touch(Buffer.from("2"), 0, 1, 0);
+  blocked.serve();
+  expect(turns).toEqual(["wide"]);
+  blocked.removeStandIn(wide);
+  expect(blocked.keyCount).toBe(1);
+  blocked.touch(Buffer.from("1"), 0, 1, 0);
+  blocked.serve();
+  expect(turns).toEqual(["wide", "narrow"]);
 });
