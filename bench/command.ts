@@ -48,16 +48,16 @@ export function sizeBytes(text: string): number {
   return Number(match[1]) * (match[3] === "" ? 1000 : 1024) ** power;
 }
 
-/** Returns a command with the flags of CommonFlags. `maxmemory` is the default of that flag. */
+/** Returns a command with the flags of CommonFlags. `maxmemory` and `connections` are the defaults of those flags. */
 export function benchmarkCommand(
   name: string,
-  { maxmemory = "512mb", hasTarget = true } = {},
+  { maxmemory = "512mb", connections = 50, hasTarget = true } = {},
 ): Command {
   const command = new Command(name)
     .option("--quick", "shorter and fewer cells")
     .option("--smoke", "seconds only: does the tool work")
     .option("--maxmemory <size>", "memory budget given to dkv", maxmemory)
-    .option("--connections <n>", "client connections", count, 50)
+    .option("--connections <n>", "client connections", count, connections)
     .option("--port-base <port>", "first port to try", count, 21200)
     .option("--dir <path>", "where to put temporary data (default: the system's)")
     .option("--keep", "keep the data and the servers' logs")
@@ -66,7 +66,7 @@ export function benchmarkCommand(
     .addOption(
       new Option(
         "--peer <programs>",
-        "what to compare with, or none; of several (a,b) the best counts in each cell, but cluster, eviction and any-size take one; compare also takes epoll: dkv without io_uring",
+        "what to compare with, or none; of several (a,b) the best counts in each cell, but cluster, programs, eviction and any-size take one; compare also takes epoll: dkv without io_uring",
       ).default("redis-server"),
     )
     .addHelpText("after", `\n${PEERS_HELP}`);

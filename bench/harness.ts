@@ -125,6 +125,28 @@ function redisKind(program: string): ServerKind {
   };
 }
 
+/** Kvrocks at its defaults, with which it does not sync its log. */
+export function kvrocksKind(program: string): ServerKind {
+  const executable = Bun.which(program);
+  if (executable === null)
+    throw new SetupError(
+      `${program} not found; install kvrocks from conda-forge, and give its path`,
+    );
+  return {
+    name: "kvrocks",
+    version: Bun.spawnSync([executable, "--version"]).stdout.toString().trim(),
+    commandLine: (o) => [
+      executable,
+      "--bind",
+      "127.0.0.1",
+      "--port",
+      `${o.port}`,
+      "--dir",
+      o.directory,
+    ],
+  };
+}
+
 /** Finds a program on PATH. Throws a SetupError that names the package to install. */
 export function requireProgram(name: string, debianPackage: string): string {
   const path = Bun.which(name);

@@ -4,7 +4,6 @@ import { Command } from "commander";
 import { anySizeCommand } from "./any-size/any-size.ts";
 import { largeDocumentCommand } from "./any-size/large-document.ts";
 import { backupCommand } from "./backup/backup.ts";
-import { bloomCommand } from "./bloom.ts";
 import { clusterCommand } from "./cluster/cluster.ts";
 import { forwardCommand } from "./cluster/forwarding.ts";
 import { lifecycleCommand } from "./cluster/lifecycle.ts";
@@ -12,6 +11,7 @@ import { setsCommand } from "./cluster/many-sets.ts";
 import { moveRateCommand } from "./cluster/move-rate.ts";
 import { silenceCommand } from "./cluster/silence.ts";
 import { collectionsCommand } from "./collections.ts";
+import { bloomCommand, commandsCommand } from "./commands/commands.ts";
 import { compareCommand } from "./compare/compare.ts";
 import { consoleCommand } from "./console.ts";
 import { cpuCommand } from "./cpu/cpu.ts";
@@ -27,6 +27,7 @@ import { largeCommand } from "./large.ts";
 import { latencyCommand } from "./latency/latency.ts";
 import { memoryCommand } from "./memory/memory.ts";
 import { noisyCommand } from "./noisy.ts";
+import { programsCommand } from "./programs/programs.ts";
 import { pubsubCommand } from "./pubsub/pubsub.ts";
 import { scanCommand } from "./scan.ts";
 import { scriptsCommand } from "./scripts/scripts.ts";
@@ -44,6 +45,8 @@ import { ycsbCommand } from "./ycsb.ts";
 /** In the order of `--help`. */
 const COMMANDS = [
   compareCommand,
+  commandsCommand,
+  programsCommand,
   cpuCommand,
   latencyCommand,
   collectionsCommand,
