@@ -98,6 +98,12 @@ export class JobRunner {
     return true;
   }
 
+  /** True without any job, too. */
+  get isOnlyVerifying(): boolean {
+    const queues = [this.#keyCounts, this.#short, this.#long, this.#counting];
+    return queues.flat().every(({ kind }) => kind === "verify");
+  }
+
   get #hasOneJob(): boolean {
     return this.#keyCounts.length + this.#long.length + this.#counting.length === 1;
   }
@@ -125,7 +131,7 @@ export class JobRunner {
 
   #countOr(others: Task[]): Task[] {
     // A merge that keeps to a rate would have the count rest too.
-    const isAlone = others[0]?.bytesPerSecond !== 0;
+    const isAlone = others.length === 0 || (others === this.#long && others[0]!.bytesPerSecond > 0);
     if (this.#keyCounts.length > 0 && (isAlone || this.#countStepsLeft-- > 0))
       return this.#keyCounts;
     this.#countStepsLeft = COUNT_STEPS;

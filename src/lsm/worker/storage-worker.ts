@@ -63,7 +63,7 @@ function collect(): void {
   memory.collect();
   if (guard?.isShort) memory.trimHeap(false);
   collectedAtMs = clock.monotonicMs();
-  if (!pumping) intervalMs = SCRUB_INTERVAL_MS;
+  if (runner.isOnlyVerifying) intervalMs = SCRUB_INTERVAL_MS;
 }
 
 function pump(): void {

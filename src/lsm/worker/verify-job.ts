@@ -9,6 +9,8 @@ import type { TablePool } from "./table-pool.ts";
 const STEP_BYTES = 1024 * 1024;
 /** Longer reads show in the p99 of clients (`bench latency --only scrub`). */
 const PACED_PIECE_BYTES = 128 * 1024;
+/** At higher rates the rests between such pieces would be too short for a timer. */
+const PACED_RATE_MAX = 64 * 1024 * 1024;
 
 export function* runVerify(job: VerifyJob, pool: TablePool): JobSteps {
   const { directory, table, start, end } = job;
@@ -17,7 +19,8 @@ export function* runVerify(job: VerifyJob, pool: TablePool): JobSteps {
   const buffer = new Uint8Array(Math.min(STEP_BYTES, end - start));
   try {
     const bytes = new VerifiedTableBytes({ path, read: file.readUncached.bind(file) }, table.bytes);
-    const pieceBytes = job.bytesPerSecond === 0 ? STEP_BYTES : PACED_PIECE_BYTES;
+    const isSlow = job.bytesPerSecond > 0 && job.bytesPerSecond <= PACED_RATE_MAX;
+    const pieceBytes = isSlow ? PACED_PIECE_BYTES : STEP_BYTES;
     for (let at = start; at < end; at += STEP_BYTES)
       yield* bytes.readInPieces(buffer.subarray(0, end - at), at, pieceBytes);
     // The disk is right, so the wrong bytes that a reader has met may be in the page cache.

@@ -56,7 +56,7 @@ test("a merge advances during a flush under pressure, and the debt falls before 
   expect(pending[0]! - pending.at(-1)!).toBeWithin(500_000, 2_000_000);
 });
 
-test("a scrub's job rests between its reads only while no other job waits", async () => {
+test("a scrub's job rests between its reads only while no other job waits, and advances beside counts", async () => {
   const fileSystem = new MemoryFileSystem();
   const directory = "/tables";
   const lsm = openManyTables(
@@ -69,10 +69,22 @@ test("a scrub's job rests between its reads only while no other job waits", asyn
   const outcomes = [Promise.withResolvers(), Promise.withResolvers()];
   for (const outcome of outcomes)
     runner.add({ kind: "verify", directory, isSuspect: false, ...range }, outcome);
+  expect(runner.isOnlyVerifying).toBe(true);
   const rests = [];
   while (runner.step()) rests.push(runner.restMs);
   await Promise.all(outcomes.map(({ promise }) => promise));
   expect(rests).toEqual([0, 0, 1000, 0]);
+
+  const ended = [];
+  const add = (job) =>
+    runner.add(job, { resolve: () => ended.push(job.kind), reject: () => ended.push(job.kind) });
+  add({ kind: "verify", directory, isSuspect: false, ...range });
+  // Without sources each of these counts ends in its first step.
+  for (let count = 0; count < 40; count++) add({ kind: "resolve" });
+  expect(runner.isOnlyVerifying).toBe(false);
+  while (runner.step());
+  expect(ended).toContain("verify");
+  expect(ended.at(-1)).toBe("resolve");
   runner.close();
   await lsm.close();
 });
