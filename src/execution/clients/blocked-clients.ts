@@ -219,23 +219,23 @@ export class BlockedClients {
       start,
       end,
     );
-    this.#touchName(qualifiedKey(database, key));
+    const name = qualifiedKey(database, key);
+    this.#touchName(name, this.#ownQueueOf(name));
   }
 
   /** Any key of the database may have changed. */
   touchDatabase(database: number): void {
-    for (const name of this.#queues.keys())
-      if (databaseOfQualified(name) === database) this.#touchName(name);
+    for (const [name, queue] of this.#queues)
+      if (databaseOfQualified(name) === database) this.#touchName(name, queue);
   }
 
   /** All keys were deleted: a client that waits in a consumer group gets an error. */
   touchAll(): void {
-    for (const name of this.#queues.keys()) this.#touchName(name);
+    for (const [name, queue] of this.#queues) this.#touchName(name, queue);
   }
 
-  #touchName(key: string): void {
+  #touchName(key: string, queue: Queue | undefined): void {
     countWork(1);
-    const queue = this.#ownQueueOf(key);
     if (queue === undefined) return;
     queue.lastWrite = ++this.#writes;
     this.#note(key);
@@ -383,6 +383,7 @@ export class BlockedClients {
     const queue = this.#queues.get(key);
     if (queue?.isShared !== true) return queue;
     const own = new Queue(queue);
+    own.lastWrite = queue.lastWrite;
     this.#queues.set(key, own);
     return own;
   }

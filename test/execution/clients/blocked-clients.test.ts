@@ -285,3 +285,14 @@ test("a wait for many keys takes few objects, and a later wait joins it only at 
   blocked.serve();
   expect(turns).toEqual(["wide", "narrow"]);
 });
+
+test("a flush wakes a wait for several keys, also if another wait joins it first", () => {
+  const blocked = new BlockedClients();
+  const turns = [];
+  const wait = (name) => blocked.addStandIn({ keys: ["a", "b"] }, 0, false, () => turns.push(name));
+  wait("earlier");
+  blocked.touchAll();
+  wait("later");
+  blocked.serve();
+  expect(turns).toEqual(["earlier"]);
+});
