@@ -53,6 +53,8 @@ export class EpochRuns {
   #runs: EpochRun[];
   /** How many of them EPOCHS holds. */
   #storedCount: number;
+  /** True while keepBeforeAsync() runs. No other write of the file begins then. */
+  #isWriting = false;
 
   /** `stored`: what EPOCHS holds; `runs`: all of them. */
   constructor(runs: readonly EpochRun[] = [], storedCount = 0) {
@@ -96,19 +98,44 @@ export class EpochRuns {
 
   /** Returns true if the file was damaged, and has been written again. */
   mend(fileSystem: FileSystem, directory: string): boolean {
-    const read = () => readEpochs(fileSystem, directory);
-    if (this.#storedCount === 0 || !isDamagedFile(fileSystem, `${directory}/${EPOCHS_FILE}`, read))
-      return false;
-    writeEpochs(fileSystem, directory, this.#runs.slice(0, this.#storedCount));
+    if (this.#storedCount === 0 || this.#isWriting) return false;
+    const path = `${directory}/${EPOCHS_FILE}`;
+    if (!isDamagedFile(fileSystem, path, () => readEpochs(fileSystem, directory))) return false;
+    replaceSmallFile(fileSystem, path, encodeEpochs(this.#runs.slice(0, this.#storedCount)));
     return true;
   }
 
-  /** Frames before `first` may be deleted from now on. */
+  /** Stores the runs before `first`, unless a write is running. isKeptBefore() tells the outcome. */
   keepBefore(fileSystem: FileSystem, directory: string, first: number): void {
-    if (this.isKeptBefore(first)) return;
-    const runs = this.#runs.filter((run) => run.first < first);
-    writeEpochs(fileSystem, directory, runs);
-    this.#storedCount = runs.length;
+    if (this.#isWriting || this.isKeptBefore(first)) return;
+    replaceSmallFile(fileSystem, `${directory}/${EPOCHS_FILE}`, encodeEpochs(this.#before(first)));
+    this.#storedCount = this.#before(first).length;
+  }
+
+  /** As keepBefore(), with the syncs on other threads. `syncNames` syncs the directory. REQUIRES: no write is running. */
+  async keepBeforeAsync(
+    fileSystem: FileSystem,
+    directory: string,
+    first: number,
+    syncNames: () => Promise<void>,
+  ): Promise<void> {
+    const path = `${directory}/${EPOCHS_FILE}`;
+    const file = fileSystem.open(`${path}.new`, "create");
+    this.#isWriting = true;
+    try {
+      file.write(Buffer.from(encodeEpochs(this.#before(first))), 0);
+      await file.syncAsync();
+      fileSystem.rename(file.path, path);
+      await syncNames();
+      this.#storedCount = this.#before(first).length;
+    } finally {
+      this.#isWriting = false;
+      file.close();
+    }
+  }
+
+  #before(first: number): EpochRun[] {
+    return this.#runs.filter((run) => run.first < first);
   }
 }
 
@@ -154,11 +181,10 @@ export function readEpochs(fileSystem: FileSystem, directory: string): EpochRun[
   }
 }
 
-function writeEpochs(fileSystem: FileSystem, directory: string, all: readonly EpochRun[]): void {
-  const path = `${directory}/${EPOCHS_FILE}`;
+function encodeEpochs(all: readonly EpochRun[]): string {
   const runs = all.map(({ epoch, first }) => [epoch, first] as const);
   const content = { format: FORMAT, runs, checksum: checksumOf(runs) };
-  replaceSmallFile(fileSystem, path, `${JSON.stringify(content)}\n`);
+  return `${JSON.stringify(content)}\n`;
 }
 
 function checksumOf(runs: readonly (readonly [number, number])[]): string {

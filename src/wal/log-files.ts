@@ -156,6 +156,16 @@ export class LogFiles {
     return this.#epochs.mend(this.#fileSystem, this.#directory);
   }
 
+  /** Stores the epochs of the frames before `firstIndex` in the background. Returns undefined if they are stored. */
+  prepareDeletion(firstIndex: number): Promise<void> | undefined {
+    if (this.#epochs.isKeptBefore(firstIndex)) return undefined;
+    return this.#epochs
+      .keepBeforeAsync(this.#fileSystem, this.#directory, firstIndex, () => this.syncs.syncNames())
+      .catch((error: Error) => {
+        if (!(error instanceof DiskFullError)) throw error;
+      });
+  }
+
   /** Covers the files that are kept for others, too: when these have to go, the disk may take no byte. */
   #keepEpochs(firstIndex: number): void {
     try {

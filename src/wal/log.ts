@@ -572,6 +572,11 @@ export class Log {
     return this.#files.markSynced(index);
   }
 
+  /** Saves deleteBefore() a sync on this thread. Returns undefined if it needs none. One call runs at a time. */
+  prepareDeletion(segment: Segment): Promise<void> | undefined {
+    return this.#files.prepareDeletion(segment.firstIndex);
+  }
+
   /** The records of all segments before `segment` are in tables: their files go. */
   deleteBefore(segment: Segment): void {
     this.#files.deleteBefore(segment.number, this.#deletableIndex);

@@ -267,12 +267,28 @@ describe("the log's old files", () => {
     expect(() => readEpochs(fileSystem, "/wal")).toThrow("cannot be read");
   });
 
+  test("files stay until a write of the epochs in the background is durable", async () => {
+    const { log, fileSystem } = await flushed();
+    const names = Promise.withResolvers<void>();
+    fileSystem.syncDirectoryAsync = () => names.promise;
+    const prepared = log.prepareDeletion(log.active);
+    await Bun.sleep(1);
+    log.deleteBefore(log.active);
+    expect(log.firstIndex).toBe(1);
+    names.resolve();
+    await prepared;
+    expect(log.prepareDeletion(log.active)).toBeUndefined();
+    log.deleteBefore(log.active);
+    expect(log.firstIndex).toBe(log.active.firstIndex);
+  });
+
   test("without room for the epochs the files stay, until there is room", async () => {
     const from = await flushed();
     const { log, fileSystem } = from;
     const { firstIndex } = log;
     fileSystem.capacityBytes = fileSystem.usedBytes;
     const { openFiles } = fileSystem;
+    await log.prepareDeletion(log.active);
     log.deleteBefore(log.active);
     expect(log.firstIndex).toBe(firstIndex);
     expect(fileSystem.openFiles).toBe(openFiles);

@@ -680,7 +680,11 @@ export class Segments {
     this.#parts.counts.settleFlush(
       after.map((count, slot) => count - before[slot]! - deltas[slot]!),
     );
-    const firstKept = this.#residents.find((resident) => resident.phase !== "flushed");
+    const [next] = this.unflushed;
+    const prepared = next && this.#log?.prepareDeletion(next.segment);
+    if (prepared !== undefined) await this.#parts.lsm.diskCalls.background.watch(prepared);
+    while (this.heldUnit !== undefined) await this.heldUnit;
+    const [firstKept] = this.unflushed;
     if (firstKept !== undefined) this.#parts.deleteLogsBefore(firstKept.segment);
     this.flushCount++;
     return true;
