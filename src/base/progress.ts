@@ -40,6 +40,9 @@ export const countWork = (elements: number): void => {
   if (left[0]! <= 0) showProgress();
 };
 
+/** Gives a sign of life before a call that may block for long. */
+export const announcePause = (): void => countWork(2 * PAUSE_ELEMENTS);
+
 /** For a loop over bytes, which calls it with each offset, or each fourth. */
 export const countOffset = (offset: number): void => {
   if ((offset & QUOTA_BYTES_MASK) === QUOTA_BYTES_MASK) showProgress();

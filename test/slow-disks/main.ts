@@ -2,6 +2,7 @@
  * Three real nodes on one disk, at the default timeouts. The exit status is 1 if a promise is broken.
  *
  *     bun test/slow-disks/main.ts hang             calls of the primary hang: writes must continue within 5 s
+ *     bun test/slow-disks/main.ts block            a slow sync, then a write that blocks the loop: the primary must stay
  *     bun test/slow-disks/main.ts load [minutes]   other programs load the disk: the primary must stay
  */
 import { randomBytes } from "node:crypto";
@@ -21,6 +22,8 @@ const HANGS = [
   { name: "all writes", call: "pwrite64", hasLoop: true },
   { name: "writes of flushes", call: "pwrite64", hasLoop: false },
 ];
+/** Between one writer timeout and three. */
+const BLOCK_MS = 1400;
 const LOADERS = 4;
 const LOAD_FLAGS = ["bs=16M", "count=16", "oflag=direct", "conv=fsync", "status=none"];
 
@@ -70,6 +73,19 @@ async function hang(): Promise<void> {
     });
 }
 
+function block(): Promise<void> {
+  return withCluster(async (writer) => {
+    const earlier = stepDownsOf(writer);
+    const threads = readdirSync(`/proc/${writer.pid}/task`);
+    await whileHanging(threads, "fdatasync", () => write(writer, BLOCK_MS, 5));
+    await whileHanging([`${writer.pid}`], "pwrite64", () => write(writer, BLOCK_MS, 5));
+    const { count } = await write(writer, BLOCK_MS, 5);
+    const stepDowns = stepDownsOf(writer) - earlier;
+    console.log(JSON.stringify({ count, stepDowns }));
+    return count > 0 && stepDowns === 0;
+  });
+}
+
 function load(durationMs: number): Promise<void> {
   return withCluster(async (writer) => {
     const endMs = performance.now() + durationMs;
@@ -112,5 +128,6 @@ function load(durationMs: number): Promise<void> {
 
 const [mode, minutes = "20"] = process.argv.slice(2);
 if (mode === "hang") await hang();
+else if (mode === "block") await block();
 else if (mode === "load" && Number(minutes) > 0) await load(60_000 * Number(minutes));
-else throw new Error("usage: main.ts hang | load [minutes]");
+else throw new Error("usage: main.ts hang | block | load [minutes]");

@@ -74,6 +74,8 @@ const UNFORMED_LOST = "ZooKeeper no longer has this node's cluster, which had no
 const RETAINED_POOLS = 4;
 /** A writer that stops waits this long for the backup before the handover, and again if no node has taken its role. */
 const LAST_ARCHIVE_MS = 2000;
+/** Once a sync takes this share of cluster-writer-timeout, even a write to the page cache may wait for the device. */
+const LOADED_DISK_SHARE = 1 / 4;
 
 type Copies = Pick<SetShape, "replicationFactor" | "writeQuorum">;
 
@@ -268,6 +270,8 @@ export class ClusteredNode implements RunningNode {
       this.#transport.keepAlive(renewedMs);
     };
     this.#keeper.onBusy = showLife;
+    const loadedMs = config.get("cluster-writer-timeout") * LOADED_DISK_SHARE;
+    this.#peers.mayPause = () => this.#node.store.housekeeping.health.recentSyncWaitMs >= loadedMs;
     this.#endSigns = giveSignsOfLife(clock, {
       // The slices of a long command are short turns, but have the same pauses.
       showLife: (willPause) => showLife(willPause || this.#node.store.hold.isTaken),

@@ -7,6 +7,8 @@
  *
  * The last close of a removed file frees its blocks, which takes 5 to 25 ms for 64 MiB. DiskFileSystem does that on
  * another thread, one file at a time, so that other threads stay free for syncs.
+ *
+ * A blocking sync waits in the queue of the device. It is announced as a pause, so that a writer keeps its role.
  */
 
 import * as fs from "node:fs";
@@ -19,7 +21,7 @@ import {
   lacksDescriptor,
   withDescriptor,
 } from "../process/spare-descriptors.ts";
-import { showProgress } from "../progress.ts";
+import { announcePause, showProgress } from "../progress.ts";
 import { allocateBlocks } from "./allocation.ts";
 import { DirectReads } from "./direct-reads.ts";
 import { type Cached, dropCached, PageResidence, readCached } from "./page-cache.ts";
@@ -204,6 +206,7 @@ class DiskFile implements File {
   }
 
   sync(): void {
+    announcePause();
     attempt("sync", this.path, () => fs.fdatasyncSync(this.#descriptor));
   }
 
@@ -333,6 +336,8 @@ export class DiskFileSystem implements FileSystem {
   }
 
   rename(from: string, to: string): void {
+    // It often follows a sync, and may wait for the device, too.
+    showProgress();
     attemptToGrow("rename", from, () => fs.renameSync(from, to));
   }
 
@@ -349,6 +354,7 @@ export class DiskFileSystem implements FileSystem {
   }
 
   syncDirectory(path: string): void {
+    announcePause();
     attempt("sync directory", path, () => {
       const descriptor = openDescriptor(path, "read");
       try {

@@ -59,6 +59,8 @@ export class TransportPeers implements PeerPort {
   #receiver: PeerReceiver | undefined = undefined;
   /** Empty once it is freed. */
   #longCopy: Uint8Array | undefined = undefined;
+  /** Returns true if the event loop may block at any moment. Each heartbeat then has its copy at once (busy-heartbeats.ts). */
+  mayPause: () => boolean = () => false;
 
   /** REQUIRES: a transport that has no links yet. */
   constructor(transport: Transport, clock: Clock, logger: Logger, others: OtherPurposes) {
@@ -101,6 +103,8 @@ export class TransportPeers implements PeerPort {
       const isLate = this.#heartbeats.note(to, message, head);
       // Messages without frames may be lost, since the core repeats them.
       const isTaken = this.#transport.send(to, "control", CHANNEL, [head]);
+      if (message.type === "append" && this.mayPause())
+        this.#transport.send(to, "control", CHANNEL, [head]);
       if (isLate) this.#transport.link(to, "control")?.flush?.();
       return isTaken;
     }

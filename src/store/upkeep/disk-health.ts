@@ -18,6 +18,7 @@ export const STALLED_MS = 20_000;
 const PUNCTUAL_MS = 250;
 /** The longest wait that has ended counts half after this time. */
 const HALF_LIFE_MS = 300_000;
+const SYNC_HALF_LIFE_MS = 15_000;
 
 type HealthParts = Pick<StoreParts, "lsm" | "pipeline" | "options" | "segments">;
 
@@ -36,6 +37,8 @@ export class DiskHealth {
   #lookedMs = 0;
   /** The longest wait that has ended lately. It tells a loaded disk from one that has stopped. */
   usualWaitMs = 0;
+  /** The longest wait for a sync of the log in the last seconds, the running one included. */
+  recentSyncWaitMs = 0;
 
   constructor(parts: HealthParts, isFull: () => boolean) {
     this.#parts = parts;
@@ -111,5 +114,7 @@ export class DiskHealth {
       const kind = call === pipeline.syncing ? "sync" : call === read ? "read" : "background";
       this.#waits.set(call, { kind, ms: 0 });
     }
+    const fadedMs = this.recentSyncWaitMs * 0.5 ** (passedMs / SYNC_HALF_LIFE_MS);
+    this.recentSyncWaitMs = Math.max(fadedMs, this.syncWaitMs);
   }
 }

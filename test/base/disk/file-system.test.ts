@@ -1,5 +1,30 @@
 import { expect, test } from "bun:test";
-import { freeBytesOf } from "../../../src/base/disk/file-system.ts";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { DiskFileSystem, freeBytesOf } from "../../../src/base/disk/file-system.ts";
+import { watchProgress } from "../../../src/base/progress.ts";
+
+test("DiskFileSystem announces a pause before a blocking sync", () => {
+  const disk = new DiskFileSystem();
+  const directory = mkdtempSync(`${tmpdir()}/dkv-pauses-`);
+  const file = disk.open(`${directory}/old`, "create");
+  const signsOf = (call: () => void) => {
+    const signs: boolean[] = [];
+    const stop = watchProgress((willPause) => signs.push(willPause));
+    call();
+    stop();
+    return signs;
+  };
+  try {
+    expect(signsOf(() => file.write(Buffer.alloc(100), 0))).toEqual([]);
+    expect(signsOf(() => file.sync())).toEqual([true]);
+    expect(signsOf(() => disk.rename(file.path, `${directory}/new`))).toEqual([false]);
+    expect(signsOf(() => disk.syncDirectory(directory))).toEqual([true]);
+  } finally {
+    file.close();
+    rmSync(directory, { recursive: true });
+  }
+});
 
 test("free space counts in the file system's blocks, not in the size that it prefers for transfers", () => {
   expect(freeBytesOf({ bavail: 1000, bsize: 1_048_576, frsize: 4096 })).toBe(4_096_000);

@@ -66,6 +66,16 @@ describe("a writer whose sync hangs", () => {
     expect([epochOf(set), member!.admission]).toEqual([epoch, "accept"]);
   });
 
+  test("remembers a slow sync for some seconds", () => {
+    const set = new SickSet();
+    delaySync(set.writer, 1000);
+    set.write(1);
+    set.runFor(2000);
+    expect(healthOf(set.writer).recentSyncWaitMs).toBeWithin(700, 1001);
+    set.runFor(45_000);
+    expect(healthOf(set.writer).recentSyncWaitMs).toBeLessThan(130);
+  });
+
   test("does not count a long step of its own against the disk", () => {
     const set = new SickSet();
     const busy = set.writer;

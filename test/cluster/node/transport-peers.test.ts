@@ -57,6 +57,16 @@ function start(isOfSet = true) {
   return { world, network, a: nodes[0]!, b: nodes[1]! };
 }
 
+test("a writer that may pause sends each heartbeat twice, and other messages once", () => {
+  const { world, a, b } = start();
+  const heartbeat = { ...APPEND, runs: [], last: 0 };
+  a.peers.mayPause = () => true;
+  a.peers.send(B, SEAL, undefined);
+  a.peers.send(B, heartbeat, undefined);
+  world.until("there", () => b.got.length >= 3);
+  expect(b.got.map(({ message }) => message)).toEqual([SEAL, heartbeat, heartbeat]);
+});
+
 test("messages arrive, those with frames as they were when they were sent", () => {
   const { world, a, b } = start();
   a.peers.send(B, SEAL, undefined);
