@@ -7,6 +7,7 @@
 import * as fs from "node:fs";
 import * as path from "node:path";
 import { linesOf } from "../base/disk/text-file.ts";
+import { announcePause } from "../base/progress.ts";
 import { lookUp, USER } from "./catalogue.ts";
 import { splitArguments } from "./quoting.ts";
 
@@ -59,6 +60,7 @@ export function rewriteText(
 function syncDirectory(directory: string): void {
   const descriptor = fs.openSync(directory, "r");
   try {
+    announcePause();
     fs.fsyncSync(descriptor);
   } finally {
     fs.closeSync(descriptor);
@@ -74,6 +76,7 @@ export function replaceFile(name: string, content: string | Uint8Array): void {
     const descriptor = fs.openSync(temporary, "w", mode);
     try {
       fs.writeFileSync(descriptor, content);
+      announcePause();
       fs.fsyncSync(descriptor);
     } finally {
       fs.closeSync(descriptor);

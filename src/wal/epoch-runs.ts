@@ -8,8 +8,8 @@
  *
  * The frames themselves say it. Of deleted ones the file EPOCHS does, in the log's directory: its runs are those that
  * start before some frame that could be the log's first one, and it is replaced, durably, before the last frame goes that
- * shows where a run starts. Deleted frames are committed, so no truncation ever makes it wrong. A log that has never
- * left epoch 0, as of a node by itself, has no such file.
+ * shows where a run starts. A flush writes it ahead. Its frames are committed, so only a repair has to cut it. A log that
+ * has never left epoch 0, as of a node by itself, has no such file.
  *
  * From epoch EPOCH_RUNS_MAX on, only the newest KEPT_RUNS runs of deleted frames are kept. The frames before them count as epoch 0.
  * They are committed, and no log can be continued from there: a node that is so far behind needs a copy.
@@ -179,6 +179,14 @@ export function readEpochs(fileSystem: FileSystem, directory: string): EpochRun[
   } catch (cause) {
     throw new CorruptionError("the log's epochs cannot be read", { path, offset: 0, cause });
   }
+}
+
+/** Removes the runs from EPOCHS that start after frame `last`. */
+export function cutEpochs(fileSystem: FileSystem, directory: string, last: number): void {
+  const stored = readEpochs(fileSystem, directory);
+  const runs = stored.filter((run) => run.first <= last);
+  if (runs.length < stored.length)
+    replaceSmallFile(fileSystem, `${directory}/${EPOCHS_FILE}`, encodeEpochs(runs));
 }
 
 function encodeEpochs(all: readonly EpochRun[]): string {

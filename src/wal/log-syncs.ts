@@ -25,6 +25,7 @@ export class LogSyncs {
   #newest: Promise<void> | undefined = undefined;
   /** The newest sync of the directory, until it has succeeded. */
   #namesSync: Promise<void> | undefined = undefined;
+  #namesFailure: Error | undefined = undefined;
   /** True if more than the active file may have changed since the last sync began: an older file, or a name. */
   #hasOtherChanges = true;
   /** A power failure may bring a removed file back, as replay expects: the next sync of the directory ends that. */
@@ -42,6 +43,14 @@ export class LogSyncs {
 
   get isSyncingNames(): boolean {
     return this.#namesSync !== undefined;
+  }
+
+  /** Resolves when the running sync of the directory has ended in any way; undefined if none runs. */
+  get syncingNames(): Promise<void> | undefined {
+    if (this.#namesFailure !== undefined) return undefined;
+    return this.#namesSync?.catch((error: Error) => {
+      this.#namesFailure = error;
+    });
   }
 
   /** Whether begin() may be called. Only syncs of the active file alone overlap. */
@@ -111,8 +120,9 @@ export class LogSyncs {
     return sync;
   }
 
-  /** As begin(), on this thread. REQUIRES: no sync runs. */
+  /** As begin(), on this thread. REQUIRES: no sync runs, and syncingNames is undefined. */
   syncNow(): void {
+    if (this.#namesFailure !== undefined) throw this.#namesFailure;
     for (const segment of this.#segments) {
       if (segment.beginSync()) segment.file.sync();
       segment.isNameDurable = true;

@@ -559,6 +559,11 @@ export class Log {
     return this.#files.syncs.canBegin;
   }
 
+  /** See LogSyncs. */
+  get syncingNames(): Promise<void> | undefined {
+    return this.#files.syncs.syncingNames;
+  }
+
   /** As sync(), on this thread; for shutdown and recovery. Leaves no zeros behind the last frame. */
   syncNow(): void {
     this.#active.cutFile();
@@ -572,9 +577,12 @@ export class Log {
     return this.#files.markSynced(index);
   }
 
-  /** Saves deleteBefore() a sync on this thread. Returns undefined if it needs none. One call runs at a time. */
-  prepareDeletion(segment: Segment): Promise<void> | undefined {
-    return this.#files.prepareDeletion(segment.firstIndex);
+  /**
+   * Lets the files up to that of `last` be deleted without a sync on this thread. Returns undefined if they need none.
+   * REQUIRES: their frames are committed and durable; no other call is running.
+   */
+  prepareDeletion(last: Segment): Promise<void> | undefined {
+    return this.#files.prepareDeletion(Math.max(last.firstIndex, last.lastIndex + 1));
   }
 
   /** The records of all segments before `segment` are in tables: their files go. */

@@ -96,8 +96,6 @@ function prepare(set: ThreeNodes, sick: Machine, { kind }: Cell): void {
   set.write("patch");
   set.write("touch");
   set.awaitWhole();
-  // That file is written when the first log can go.
-  if (kind.name === "EPOCHS") set.runFor(50);
 }
 
 function runCell(set: ThreeNodes, cell: Cell, place: string): void {

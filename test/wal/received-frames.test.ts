@@ -271,15 +271,24 @@ describe("the log's old files", () => {
     const { log, fileSystem } = await flushed();
     const names = Promise.withResolvers<void>();
     fileSystem.syncDirectoryAsync = () => names.promise;
-    const prepared = log.prepareDeletion(log.active);
+    const prepared = log.prepareDeletion(log.segments.at(-2)!);
     await Bun.sleep(1);
     log.deleteBefore(log.active);
     expect(log.firstIndex).toBe(1);
     names.resolve();
     await prepared;
-    expect(log.prepareDeletion(log.active)).toBeUndefined();
+    expect(log.prepareDeletion(log.segments.at(-2)!)).toBeUndefined();
     log.deleteBefore(log.active);
     expect(log.firstIndex).toBe(log.active.firstIndex);
+  });
+
+  test("a blocking sync reports the failure of an earlier sync of the directory", async () => {
+    const { log, fileSystem } = await flushed();
+    fileSystem.syncDirectoryAsync = () => Promise.reject(new Error("EIO"));
+    log.markSynced(log.durableIndex).catch(() => undefined);
+    await log.syncingNames;
+    expect(log.syncingNames).toBeUndefined();
+    expect(() => log.syncNow()).toThrow("EIO");
   });
 
   test("without room for the epochs the files stay, until there is room", async () => {
@@ -288,7 +297,7 @@ describe("the log's old files", () => {
     const { firstIndex } = log;
     fileSystem.capacityBytes = fileSystem.usedBytes;
     const { openFiles } = fileSystem;
-    await log.prepareDeletion(log.active);
+    await log.prepareDeletion(log.segments.at(-2)!);
     log.deleteBefore(log.active);
     expect(log.firstIndex).toBe(firstIndex);
     expect(fileSystem.openFiles).toBe(openFiles);

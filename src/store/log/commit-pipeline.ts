@@ -224,8 +224,8 @@ export class CommitPipeline {
 
   /** Waits until no sync runs, and runs `action` then. By the time the promise resolves, a flush may have requested another. */
   async settle(action?: () => void): Promise<void> {
-    do await this.syncing;
-    while (this.isSyncing);
+    do await (this.syncing ?? this.#log.syncingNames);
+    while (this.isSyncing || this.#log.syncingNames !== undefined);
     action?.();
   }
 

@@ -658,6 +658,9 @@ export class Segments {
 
   /** Returns false if the disk had no room for the tables. */
   async #run(ready: readonly Resident[]): Promise<boolean> {
+    // No wait may come between the new tables and onFlushed(), so this one comes first.
+    const prepared = this.#log?.prepareDeletion(ready.at(-1)!.segment);
+    if (prepared !== undefined) await this.#parts.lsm.diskCalls.background.watch(prepared);
     while (this.heldUnit !== undefined) await this.heldUnit;
     const deltas = new Float64Array(STORED_SLOT_COUNT);
     const sources = ready.map((resident) => {
@@ -680,11 +683,7 @@ export class Segments {
     this.#parts.counts.settleFlush(
       after.map((count, slot) => count - before[slot]! - deltas[slot]!),
     );
-    const [next] = this.unflushed;
-    const prepared = next && this.#log?.prepareDeletion(next.segment);
-    if (prepared !== undefined) await this.#parts.lsm.diskCalls.background.watch(prepared);
-    while (this.heldUnit !== undefined) await this.heldUnit;
-    const [firstKept] = this.unflushed;
+    const firstKept = this.#residents.find((resident) => resident.phase !== "flushed");
     if (firstKept !== undefined) this.#parts.deleteLogsBefore(firstKept.segment);
     this.flushCount++;
     return true;
