@@ -6,6 +6,7 @@ import { cutLog } from "../../../src/store/repair/cut-log.ts";
 import { listGivenUp } from "../../../src/store/repair/given-up.ts";
 import { planCut, readDirectory } from "../../../src/store/repair/plan-cut.ts";
 import type { Store } from "../../../src/store/store.ts";
+import { EpochRuns, readEpochs } from "../../../src/wal/epoch-runs.ts";
 import { PoisonedFrameError } from "../../../src/wal/frame.ts";
 import { CrashStates } from "../../support/crash-states.ts";
 import { SimulatedClock } from "../../support/simulated-clock.ts";
@@ -91,6 +92,16 @@ test("a start and check name the poisoned frame, and the start leaves the log as
   const log = `${DIRECTORY}/wal/000000000001.log`;
   expect(disk.image().get(log)).toEqual(image.get(log)!);
   expect(checkOf(disk)).toMatchObject({ poisonedFrame: frame, damageCount: 1 });
+});
+
+test("cutLog drops the later epochs that an unfinished flush has stored", async () => {
+  const { image, frame } = await poisoned();
+  const disk = new Disk(image);
+  const kept = { epoch: 0, first: 1 };
+  const wal = `${DIRECTORY}/wal`;
+  new EpochRuns([kept, { epoch: 2, first: frame + 1 }]).keepBefore(disk, wal, frame + 2);
+  cutLog(planOf(disk, frame)!);
+  expect(readEpochs(disk, wal)).toEqual([kept]);
 });
 
 const CASES: Record<
