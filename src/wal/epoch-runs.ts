@@ -8,8 +8,8 @@
  *
  * The frames themselves say it. Of deleted ones the file EPOCHS does, in the log's directory: its runs are those that
  * start before some frame that could be the log's first one, and it is replaced, durably, before the last frame goes that
- * shows where a run starts. A flush writes it ahead. Its frames are committed, so only a repair has to cut it. A log that
- * has never left epoch 0, as of a node by itself, has no such file.
+ * shows where a run starts. A flush stores the runs of its frames first. Those are committed, so no truncation reaches them.
+ * A log that has never left epoch 0, as of a node by itself, has no such file.
  *
  * From epoch EPOCH_RUNS_MAX on, only the newest KEPT_RUNS runs of deleted frames are kept. The frames before them count as epoch 0.
  * They are committed, and no log can be continued from there: a node that is so far behind needs a copy.
@@ -19,7 +19,12 @@
 import { z } from "zod";
 import { xxh64 } from "../base/bytes/checksum.ts";
 import type { FileSystem } from "../base/disk/file-system.ts";
-import { isDamagedFile, readSmallFile, replaceSmallFile } from "../base/disk/whole-files.ts";
+import {
+  isDamagedFile,
+  readSmallFile,
+  replaceSmallFile,
+  writeSmallFileAsync,
+} from "../base/disk/whole-files.ts";
 import { CorruptionError } from "../base/errors.ts";
 
 /** Frames from `first` up to the next run's are of `epoch`. */
@@ -105,6 +110,15 @@ export class EpochRuns {
     return true;
   }
 
+  /** Drops the stored runs that start after frame `last`, since a repair or damage has cut the log there. */
+  cutStored(fileSystem: FileSystem, directory: string, last: number): void {
+    const stored = readEpochs(fileSystem, directory);
+    const runs = stored.filter((run) => run.first <= last);
+    if (runs.length === stored.length) return;
+    replaceSmallFile(fileSystem, `${directory}/${EPOCHS_FILE}`, encodeEpochs(runs));
+    this.#storedCount = Math.min(this.#storedCount, runs.length);
+  }
+
   /** Stores the runs before `first`, unless a write is running. isKeptBefore() tells the outcome. */
   keepBefore(fileSystem: FileSystem, directory: string, first: number): void {
     if (this.#isWriting || this.isKeptBefore(first)) return;
@@ -120,17 +134,14 @@ export class EpochRuns {
     syncNames: () => Promise<void>,
   ): Promise<void> {
     const path = `${directory}/${EPOCHS_FILE}`;
-    const file = fileSystem.open(`${path}.new`, "create");
     this.#isWriting = true;
     try {
-      file.write(Buffer.from(encodeEpochs(this.#before(first))), 0);
-      await file.syncAsync();
-      fileSystem.rename(file.path, path);
+      await writeSmallFileAsync(fileSystem, `${path}.new`, encodeEpochs(this.#before(first)));
+      fileSystem.rename(`${path}.new`, path);
       await syncNames();
       this.#storedCount = this.#before(first).length;
     } finally {
       this.#isWriting = false;
-      file.close();
     }
   }
 
@@ -179,14 +190,6 @@ export function readEpochs(fileSystem: FileSystem, directory: string): EpochRun[
   } catch (cause) {
     throw new CorruptionError("the log's epochs cannot be read", { path, offset: 0, cause });
   }
-}
-
-/** Removes the runs from EPOCHS that start after frame `last`. */
-export function cutEpochs(fileSystem: FileSystem, directory: string, last: number): void {
-  const stored = readEpochs(fileSystem, directory);
-  const runs = stored.filter((run) => run.first <= last);
-  if (runs.length < stored.length)
-    replaceSmallFile(fileSystem, `${directory}/${EPOCHS_FILE}`, encodeEpochs(runs));
 }
 
 function encodeEpochs(all: readonly EpochRun[]): string {

@@ -35,6 +35,21 @@ export function writeSmallFile(
   }
 }
 
+/** As writeSmallFile(), with a sync on another thread. */
+export async function writeSmallFileAsync(
+  fileSystem: FileSystem,
+  path: string,
+  text: string,
+): Promise<void> {
+  const file = fileSystem.open(path, "create");
+  try {
+    file.write(Buffer.from(text), 0);
+    await file.syncAsync();
+  } finally {
+    file.close();
+  }
+}
+
 /** Writes a file durably. A crash leaves its old content or the new one. */
 export function replaceSmallFile(fileSystem: FileSystem, path: string, text: string): void {
   writeSmallFile(fileSystem, `${path}.new`, text, "synced");

@@ -185,6 +185,7 @@ class Recovery {
     if (lastIndex < durableIndex) markSynced(fileSystem, directory, durableIndex);
     requireSynced(fileSystem, directory, lastIndex);
     this.#effects.onAccepted?.();
+    this.#epochs?.cutStored(fileSystem, directory, lastIndex);
   }
 
   /** A whole file, in memory of its own. */

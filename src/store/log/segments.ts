@@ -219,7 +219,9 @@ export class Segments {
     // Without any room the next unit waits for an arena.
     if (freeBytes <= 0 || usedBytes === 0) return Number.POSITIVE_INFINITY;
     const elapsedMs = clock.monotonicMs() - this.#flushBeganMs;
-    const rate = rateDuringFlush(freeBytes, count * segmentBytes, elapsedMs, lsm.flushProgress);
+    const hasBegun = this.#residents.some(({ phase }) => phase === "flushing");
+    const progress = hasBegun ? lsm.flushProgress : 0;
+    const rate = rateDuringFlush(freeBytes, count * segmentBytes, elapsedMs, progress);
     // Images fill segments, too.
     return (rate * logBytes) / usedBytes;
   }
@@ -659,7 +661,9 @@ export class Segments {
   /** Returns false if the disk had no room for the tables. */
   async #run(ready: readonly Resident[]): Promise<boolean> {
     // No wait may come between the new tables and onFlushed(), so this one comes first.
-    const prepared = this.#log?.prepareDeletion(ready.at(-1)!.segment);
+    const prepared = this.#isClosing
+      ? undefined
+      : this.#log?.prepareDeletion(ready.at(-1)!.segment);
     if (prepared !== undefined) await this.#parts.lsm.diskCalls.background.watch(prepared);
     while (this.heldUnit !== undefined) await this.heldUnit;
     const deltas = new Float64Array(STORED_SLOT_COUNT);

@@ -24,7 +24,6 @@ import {
   recordBytes,
 } from "../../base/record/record.ts";
 import { hashInSpace, spaceOfSlot } from "../../base/slots/database.ts";
-import { cutEpochs } from "../../wal/epoch-runs.ts";
 import { FRAME_HEADER_BYTES, framePreviousAt, newViews, sealFrame } from "../../wal/frame.ts";
 import { removeLogMarks } from "../../wal/log-marks.ts";
 import { CUT_DIRECTORY, readSegmentFile } from "../log/segment-file.ts";
@@ -47,7 +46,6 @@ export function cutLog(plan: CutPlan): void {
     replaceFile(fileSystem, kept, `${name}.${checksum}`, [bytes]);
   }
   removeLogMarks(fileSystem, wal);
-  cutEpochs(fileSystem, wal, cut.fields.index);
   const before = cut.file.arena.bytes.subarray(0, cut.start);
   if (cut.fields.index < plan.poisonedIndex)
     replaceFile(fileSystem, wal, cut.name, [before, poisonedFrame(plan)]);

@@ -94,13 +94,14 @@ test("a start and check name the poisoned frame, and the start leaves the log as
   expect(checkOf(disk)).toMatchObject({ poisonedFrame: frame, damageCount: 1 });
 });
 
-test("cutLog drops the later epochs that an unfinished flush has stored", async () => {
+test("a start after a cut drops the later epochs that an unfinished flush has stored", async () => {
   const { image, frame } = await poisoned();
   const disk = new Disk(image);
   const kept = { epoch: 0, first: 1 };
   const wal = `${DIRECTORY}/wal`;
   new EpochRuns([kept, { epoch: 2, first: frame + 1 }]).keepBefore(disk, wal, frame + 2);
   cutLog(planOf(disk, frame)!);
+  await (await openOn(disk)).close();
   expect(readEpochs(disk, wal)).toEqual([kept]);
 });
 
