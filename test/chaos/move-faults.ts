@@ -125,7 +125,8 @@ async function loseCoordination(lab: Lab): Promise<void> {
 }
 
 async function sickenMover(lab: Lab): Promise<void> {
-  const { sourceWriter, destinationWriter } = await catchMoves(lab);
+  const { sourceWriter, destinationWriter, moves } = await catchMoves(lab);
+  note(lab, "sick-mover", moves);
   const sicken = lab.random.pick([hangDisk, damageTables, damageStart]);
   await sicken(lab, lab.random.pick([sourceWriter, destinationWriter]));
 }
