@@ -51,6 +51,9 @@ import { VisibleIterator } from "./versions/visible-iterator.ts";
 import { runIfRoom } from "./worker/disk-room.ts";
 import { newProgress, type StorageResult } from "./worker/storage-job.ts";
 
+/** Each commit of a deletion visits all that the manifest lacks. */
+const DEFERRED_DELETIONS_MAX = 1024;
+
 /** Table ids that a job may use beyond what its bytes suggest: they may have been compressed to a hundredth. */
 const SPARE_TABLE_IDS = 4096;
 const PARALLEL_READS = 256;
@@ -108,7 +111,9 @@ export class Lsm {
   #baseCounts: Float64Array;
   /** Range deletions that the next edit makes durable, ascending by sequence. */
   #committing: RangeDeletion[] = [];
-  #deletionsLackRoom = false;
+  #areDeletionsLeft = false;
+  /** The calls of maintain() until deferDeletions() ends. */
+  #deferredSeconds = 0;
   #flushing = false;
   #flushCount = 0;
   #flushBytesWritten = 0;
@@ -419,9 +424,14 @@ export class Lsm {
     if (!isAsked) this.#storeDeletions();
   }
 
+  /** Keeps new deletions out of the manifest for so long, so that a flush can catch up with it. A short disk ends that. */
+  deferDeletions(seconds: number): void {
+    this.#deferredSeconds = seconds;
+  }
+
   /** Without room for the edit, the log keeps the deletions until a later try or a flush. */
   #storeDeletions(): void {
-    this.#deletionsLackRoom = false;
+    this.#areDeletionsLeft = false;
     const applied = this.#tables.apply((state) => {
       const due = this.#committing
         .splice(0)
@@ -429,9 +439,9 @@ export class Lsm {
       const change = deletionEdit(state.rangeDeletions, due);
       if (change.rangeDeletions.length === 0) return undefined;
       const edit = { added: [], removed: coveredTables(state, change.rangeDeletions), ...change };
-      if (this.#tables.hasRoomFor(edit)) return edit;
+      if (this.#deferredSeconds === 0 && this.#tables.hasRoomFor(edit)) return edit;
       this.#committing = due;
-      this.#deletionsLackRoom = true;
+      this.#areDeletionsLeft = true;
       return undefined;
     });
     // The failure has been reported by the table store.
@@ -539,7 +549,9 @@ export class Lsm {
   maintain(space: Space = "busy", roomBytes = 0): void {
     this.#burst.look(space === "busy" ? roomBytes : 0, this.#tables.state.levels);
     this.#isResting = space === "resting";
-    if (this.#deletionsLackRoom && !this.#closing) this.#storeDeletions();
+    const mayDefer = space !== "short" && this.#deletions.pending.length < DEFERRED_DELETIONS_MAX;
+    this.#deferredSeconds = mayDefer ? Math.max(0, this.#deferredSeconds - 1) : 0;
+    if (this.#areDeletionsLeft && !this.#closing) this.#storeDeletions();
     this.#compactor.maintain(space);
     this.corruption.maintain();
     if (!this.#flushing) this.recount.maintain(this.#tuning.targetTableBytes);

@@ -12,6 +12,7 @@
  *
  * A version may include a deletion of all keys that is newer than its flushed sequence, and already lack the tables that
  * the deletion emptied. The one frame could not say when that happened. Such a version is no checkpoint until a flush.
+ * Further deletions stay in the log until the next try. Otherwise slots that keep moving away would prevent every copy.
  */
 import { assert } from "../../base/assert.ts";
 import type { FileSystem } from "../../base/disk/file-system.ts";
@@ -40,6 +41,7 @@ export const CHECKPOINT_MANIFEST = manifestName(1);
 export const CHECKPOINT_LOG = segmentFileName(CHECKPOINT_SEGMENT);
 /** The number of the first table among the files. */
 export const FIRST_TABLE_FILE = 2;
+const NEXT_TRY_SECONDS_MAX = 60;
 
 export interface CheckpointFile {
   readonly name: string;
@@ -114,6 +116,7 @@ export async function captureCheckpoint(
   const { state } = snapshot;
   const { release, releaseFile, heldTables } = holdTables(lsm, state.levels.flat());
   snapshot.release();
+  lsm.deferDeletions(isCheckpoint(state) ? 0 : NEXT_TRY_SECONDS_MAX);
   if (!isCheckpoint(state)) {
     release();
     if (isWriter) {

@@ -176,6 +176,28 @@ test("A version that lacks what a later deletion has taken is flushed before it 
   await world.close();
 });
 
+test("A deletion between any two tries prevents no checkpoint, and reaches the manifest afterwards", async () => {
+  const world = await worldWithTables(2);
+  const { lsm, log } = partsOf(world.writer.session.store);
+  let checkpoint: Checkpoint | undefined;
+  for (let tries = 0; tries < 5 && checkpoint === undefined; tries++) {
+    await world.write((session) => {
+      session.store.keyspace.removeAll();
+      return "all";
+    });
+    await world.converge();
+    await lsm.waitIdle();
+    checkpoint = await world.writer.replicated.checkpoint();
+  }
+  expect(checkpoint).toBeDefined();
+  checkpoint!.release();
+  expect(lsm.committedSequence).toBeLessThan(log.nextSequence);
+  lsm.maintain();
+  await lsm.waitIdle();
+  expect(lsm.committedSequence).toBe(log.nextSequence);
+  await world.close();
+});
+
 /** Another disk has been put in; nodes of a cluster have one order hash. */
 async function beginAnew(node: Node): Promise<void> {
   await node.replicated.close();
