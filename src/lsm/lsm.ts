@@ -51,8 +51,8 @@ import { VisibleIterator } from "./versions/visible-iterator.ts";
 import { runIfRoom } from "./worker/disk-room.ts";
 import { newProgress, type StorageResult } from "./worker/storage-job.ts";
 
-/** Each commit of a deletion visits all that the manifest lacks. */
-const DEFERRED_DELETIONS_MAX = 1024;
+/** Each commit of a deletion compares all that the manifest lacks with each other. */
+const DEFERRED_DELETIONS_MAX = 512;
 
 /** Table ids that a job may use beyond what its bytes suggest: they may have been compressed to a hundredth. */
 const SPARE_TABLE_IDS = 4096;
@@ -114,6 +114,7 @@ export class Lsm {
   #areDeletionsLeft = false;
   /** The calls of maintain() until deferDeletions() ends. */
   #deferredSeconds = 0;
+  #isEvicting = false;
   #flushing = false;
   #flushCount = 0;
   #flushBytesWritten = 0;
@@ -424,12 +425,20 @@ export class Lsm {
     if (!isAsked) this.#storeDeletions();
   }
 
-  /** Keeps new deletions out of the manifest for so long, so that a flush can catch up with it. A short disk ends that. */
+  /** Keeps new deletions out of the manifest for so long, so that a flush can catch up with it. A lack of space ends that. */
   deferDeletions(seconds: number): void {
-    this.#deferredSeconds = seconds;
+    this.#deferredSeconds = this.#isEvicting ? 0 : seconds;
   }
 
-  /** Without room for the edit, the log keeps the deletions until a later try or a flush. */
+  /** No deletion is deferred during an eviction, which would remove live keys for the space of deleted ones. */
+  setEvicting(isEvicting: boolean): void {
+    this.#isEvicting = isEvicting;
+    if (this.#deferredSeconds === 0) return;
+    this.#deferredSeconds = 0;
+    if (this.#areDeletionsLeft && !this.#closing) this.#storeDeletions();
+  }
+
+  /** If the edit is deferred or finds no room, the log keeps the deletions until a later try or a flush. */
   #storeDeletions(): void {
     this.#areDeletionsLeft = false;
     const applied = this.#tables.apply((state) => {
