@@ -19,6 +19,16 @@ test("Workload uses every value once, and keys of its own tags", () => {
   expect(values.size).toBe(writes);
 });
 
+test("each generation of the workload writes to all tags", () => {
+  const tags = Array.from({ length: TAGS }, (_, tag) => tag);
+  const workload = new Workload(new SimRandom(1), { client: 7, tags, reads: 0 });
+  for (let generation = 0; generation < TAGS; generation++) {
+    const steps = Array.from({ length: 1000 }, () => workload.next(generation));
+    const writes = steps.filter(({ call }) => call.kind !== "get");
+    expect(new Set(writes.map(({ key }) => tagOf(key))).size).toBe(TAGS);
+  }
+});
+
 test("a register's value comes back from what was sent, and from nothing less or more", () => {
   const key = "register:{t1}:0:1";
   const read = { key, call: { kind: "get" } } as const;

@@ -20,6 +20,8 @@ export const KINDS = ["register", "claim", "counter", "list"] as const;
 /** How often each kind is used. */
 const KIND_WEIGHTS = [4, 1, 2, 3];
 const KEYS_PER_KIND = [8, 8, 6, 8];
+/** By kind. Each generation covers all tags: a slot without keys would seem to have an outage. */
+const FIRST_TAGS = [0, 22, 16, 8];
 const PADDED_BYTES_MAX = 8192;
 const DRAWS_MAX = 30;
 const OLD_READS = 0.08;
@@ -30,7 +32,7 @@ export interface Step {
 }
 
 function tagFor(kind: number, generation: number, number: number): number {
-  return (generation * KEYS_PER_KIND[kind]! + number + kind * 5) % TAGS;
+  return (generation * 5 + FIRST_TAGS[kind]! + number) % TAGS;
 }
 
 function keyOf(kind: number, generation: number, number: number): string {
@@ -91,7 +93,7 @@ export class Workload {
     }
   }
 
-  /** A generation may have no key with one of the tags: then any will do. */
+  /** If the draws meet none of its tags, any key will do. */
   #draw(generation: number): [kind: number, key: string] {
     const random = this.#random;
     for (let i = 0; ; i++) {
