@@ -26,11 +26,41 @@ export class VerifiedTableBytes {
     this.#verify(this.#fill(into, start), start);
   }
 
-  /** As read(), in pieces. Yields the length of each. */
-  *readInPieces(into: Uint8Array, start: number, pieceBytes: number): Generator<number> {
-    for (let at = 0; at < into.length; at += pieceBytes)
-      yield this.#fill(into.subarray(at, at + pieceBytes), start + at).length;
-    this.#verify(into, start);
+  /** Verifies the bytes from `start` to `end` in reads of at most the length of `buffer`. Yields the length of each. */
+  *verifyRange(start: number, end: number, buffer: Uint8Array): Generator<number> {
+    for (let at = start; at < end; ) {
+      const length = Math.min(end, this.#pieceEnd(at, buffer.length)) - at;
+      const piece = length <= buffer.length ? buffer.subarray(0, length) : new Uint8Array(length);
+      for (let done = 0; done < length; done += buffer.length)
+        yield this.#fill(piece.subarray(done, done + buffer.length), at + done).length;
+      this.#verify(piece, at);
+      at += length;
+    }
+  }
+
+  /** Returns the last end of a block or section within `bytes` of `start`, or else the first one after. So none is read twice. */
+  #pieceEnd(start: number, bytes: number): number {
+    const index = this.#loadedIndex();
+    const block = this.#blockAt(start + bytes);
+    const ends = [
+      index.offsetOf(block),
+      index.offsetOf(Math.min(block + 1, index.storedBlockCount)),
+      ...SECTIONS.map((name) => this.#footer[name].offset + this.#footer[name].bytes),
+      this.#footer.fileBytes,
+    ].filter((end) => end > start);
+    return ends.findLast((end) => end <= start + bytes) ?? ends[0]!;
+  }
+
+  /** Returns the block that holds the byte at `offset`; after the last block, their count. */
+  #blockAt(offset: number): number {
+    const index = this.#loadedIndex();
+    let low = 0;
+    for (let high = index.storedBlockCount; low < high; ) {
+      const middle = (low + high) >>> 1;
+      if (index.offsetOf(middle + 1) <= offset) low = middle + 1;
+      else high = middle;
+    }
+    return low;
   }
 
   #verify(into: Uint8Array, start: number): void {
@@ -44,12 +74,11 @@ export class VerifiedTableBytes {
       part.set(inside, Math.max(0, start - offset));
       return part;
     };
-    this.#index ??= this.#readIndex();
-    const index = this.#index;
-    for (let block = 0; block < index.storedBlockCount && index.offsetOf(block) < end; block++) {
+    const index = this.#loadedIndex();
+    for (let block = this.#blockAt(start); block < index.storedBlockCount; block++) {
       const offset = index.offsetOf(block);
       const bytes = index.storedBytesOf(block);
-      if (offset + bytes <= start) continue;
+      if (offset >= end) break;
       const stored = whole(offset, bytes);
       const covered = bytes - CHECKSUM_BYTES;
       if (!checksumMatches(stored.subarray(0, covered), stored, covered))
@@ -65,12 +94,14 @@ export class VerifiedTableBytes {
       decodeFooter(whole(fileBytes - FOOTER_BYTES, FOOTER_BYTES), path, fileBytes);
   }
 
-  #readIndex(): TableIndex {
+  #loadedIndex(): TableIndex {
+    if (this.#index !== undefined) return this.#index;
     const { index } = this.#footer;
     const place = { path: this.#file.path, offset: index.offset };
     const section = this.#fill(new Uint8Array(index.bytes), index.offset);
     checkSection("index", section, this.footerBytes, place);
-    return new TableIndex(section, this.#footer, place);
+    this.#index = new TableIndex(section, this.#footer, place);
+    return this.#index;
   }
 
   #fill(into: Uint8Array, offset: number): Uint8Array {

@@ -16,13 +16,11 @@ export function* runVerify(job: VerifyJob, pool: TablePool): JobSteps {
   const { directory, table, start, end } = job;
   const path = tablePath(directory, table.id);
   const file = new TableFile(pool.files, path);
-  const buffer = new Uint8Array(Math.min(STEP_BYTES, end - start));
+  const isSlow = job.bytesPerSecond > 0 && job.bytesPerSecond <= PACED_RATE_MAX;
+  const buffer = new Uint8Array(Math.min(isSlow ? PACED_PIECE_BYTES : STEP_BYTES, end - start));
   try {
     const bytes = new VerifiedTableBytes({ path, read: file.readUncached.bind(file) }, table.bytes);
-    const isSlow = job.bytesPerSecond > 0 && job.bytesPerSecond <= PACED_RATE_MAX;
-    const pieceBytes = isSlow ? PACED_PIECE_BYTES : STEP_BYTES;
-    for (let at = start; at < end; at += STEP_BYTES)
-      yield* bytes.readInPieces(buffer.subarray(0, end - at), at, pieceBytes);
+    yield* bytes.verifyRange(start, end, buffer);
     // The disk is right, so the wrong bytes that a reader has met may be in the page cache.
     if (job.isSuspect) file.dropCached();
     return EMPTY_RESULT;

@@ -92,6 +92,34 @@ test("a scan, a copy and the check find damage in a name block", () => {
   expect(found()).toEqual(["a name block differs from its keys"]);
 });
 
+test.each([100, 5000, 30_000])(
+  "a scrub in pieces of %d bytes reads no block twice, and finds a wrong bit anywhere",
+  (pieceBytes) => {
+    const { file, properties } = buildTable(recordsOf(text), { format });
+    const { fileBytes } = properties;
+    const { index } = decodeFooter(file.bytes.subarray(-FOOTER_BYTES), file.path, fileBytes);
+    let readBytes = 0;
+    const read = (into, at) => {
+      readBytes += into.length;
+      return file.read(into, at);
+    };
+    const scrub = (start, end) => {
+      const bytes = new VerifiedTableBytes({ path: file.path, read }, fileBytes);
+      return [...bytes.verifyRange(start, end, new Uint8Array(pieceBytes))];
+    };
+    expect(Math.max(...scrub(0, fileBytes))).toBeLessThanOrEqual(pieceBytes);
+    expect(readBytes).toBe(fileBytes + index.bytes + FOOTER_BYTES);
+    // The places are denser towards the end, where the parts are short.
+    for (let back = 1; back <= fileBytes; back += Math.ceil(back / 10)) {
+      const at = fileBytes - back;
+      file.bytes[at] ^= 1;
+      expect(() => scrub(0, at + 1)).toThrow(CorruptionError);
+      expect(() => scrub(at, fileBytes)).toThrow(CorruptionError);
+      file.bytes[at] ^= 1;
+    }
+  },
+);
+
 test.each([
   ["text 1 none", "6 lz4", 6, false],
   ["text 1 zstd", "6 lz4", 6, false],
