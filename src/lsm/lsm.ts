@@ -114,7 +114,6 @@ export class Lsm {
   #areDeletionsLeft = false;
   /** The calls of maintain() until deferDeletions() ends. */
   #deferredSeconds = 0;
-  #isEvicting = false;
   #flushing = false;
   #flushCount = 0;
   #flushBytesWritten = 0;
@@ -425,17 +424,12 @@ export class Lsm {
     if (!isAsked) this.#storeDeletions();
   }
 
-  /** Keeps new deletions out of the manifest for so long, so that a flush can catch up with it. A lack of space ends that. */
+  /**
+   * Keeps new deletions out of the manifest for so long, so that a flush can catch up with it. A short disk ends that.
+   * An eviction does not: its round begins with a flush, which stores the deletions so far.
+   */
   deferDeletions(seconds: number): void {
-    this.#deferredSeconds = this.#isEvicting ? 0 : seconds;
-  }
-
-  /** No deletion is deferred during an eviction, which would remove live keys for the space of deleted ones. */
-  setEvicting(isEvicting: boolean): void {
-    this.#isEvicting = isEvicting;
-    if (this.#deferredSeconds === 0) return;
-    this.#deferredSeconds = 0;
-    if (this.#areDeletionsLeft && !this.#closing) this.#storeDeletions();
+    this.#deferredSeconds = seconds;
   }
 
   /** If the edit is deferred or finds no room, the log keeps the deletions until a later try or a flush. */

@@ -1,6 +1,6 @@
 /**
- * The range deletions in force for reads: committed ones, which the manifest keeps, and those whose frame is not
- * committed yet, in memory only. Answers per slot which sequences are hidden.
+ * The range deletions in force for reads: committed ones, which the manifest keeps, and pending ones, which
+ * it does not have yet. Answers per slot which sequences are hidden.
  *
  * Thousands may be pending, nearly always of all slots: what is done for each looks at the newest only.
  */
@@ -18,7 +18,7 @@ export class RangeDeletionSet {
   /** Since the last change; undefined: nobody has asked. */
   #inForce: readonly RangeDeletion[] | undefined = undefined;
 
-  /** Those not committed yet, ascending by sequence. */
+  /** The deletions that the manifest lacks, ascending by sequence. */
   get pending(): readonly RangeDeletion[] {
     return this.#pending;
   }

@@ -214,12 +214,10 @@ export class Eviction {
   /** Runs one round. REQUIRES: isDue. */
   async run(): Promise<void> {
     this.#isRunning = true;
-    this.#parts.lsm.setEvicting(true);
     try {
       this.#isResting = !(await this.#round());
     } finally {
       this.#isRunning = false;
-      this.#parts.lsm.setEvicting(false);
     }
   }
 

@@ -198,24 +198,6 @@ test("A deletion between any two tries prevents no checkpoint, and reaches the m
   await world.close();
 });
 
-test("An eviction stores the deletions that wait for a checkpoint", async () => {
-  const world = await worldWithTables(2);
-  const { lsm } = partsOf(world.writer.session.store);
-  lsm.deferDeletions(60);
-  await world.write((session) => {
-    session.store.keyspace.removeAll();
-    return "all";
-  });
-  await world.converge();
-  await lsm.waitIdle();
-  const { committedSequence } = lsm;
-  lsm.setEvicting(true);
-  lsm.deferDeletions(60);
-  await lsm.waitIdle();
-  expect(lsm.committedSequence).toBeGreaterThan(committedSequence);
-  await world.close();
-});
-
 /** Another disk has been put in; nodes of a cluster have one order hash. */
 async function beginAnew(node: Node): Promise<void> {
   await node.replicated.close();

@@ -1,7 +1,8 @@
 /** A cache without `max-data`, on a small disk in memory. */
 import { expect, test } from "bun:test";
+import { isCheckpoint } from "../../../src/store/directory/checkpoint.ts";
 import { MemoryFileSystem } from "../../support/memory-file-system.ts";
-import { openStore } from "../../support/store-parts.ts";
+import { openStore, partsOf } from "../../support/store-parts.ts";
 import { memoryStoreOptions } from "../memory-store.ts";
 import { MovableClock, sizeOf } from "../store-support.ts";
 
@@ -59,5 +60,52 @@ test("spill files lower the limit of a cache only once they take more than is fr
     return Math.round(store.housekeeping.eviction.limitBytes / MIB);
   });
   expect(limits).toEqual([12, 12, 4]);
+  await store.close();
+});
+
+test("an eviction frees the tables of a deferred deletion first, and leaves a checkpoint for the copy", async () => {
+  let limitBytes = 0;
+  const { store } = await openStore({
+    ...memoryStoreOptions(new MemoryFileSystem()),
+    clock: new MovableClock(),
+    eviction: () => ({
+      policy: "allkeys-random",
+      limitBytes: () => limitBytes,
+      samples: 5,
+      sketchBytes: 1024,
+    }),
+  });
+  const { lsm, segments } = partsOf(store);
+  const settle = async (write) => {
+    await store.runUnit(write);
+    await store.nextTurn();
+    await lsm.waitIdle();
+  };
+  const fill = async (count) => {
+    for (let index = 0; index < count; index++) {
+      const key = Buffer.from(`key-${index}`);
+      await settle(() => {
+        store.select(key, 0, key.length);
+        store.strings.put(VALUE, 0, VALUE.length, 0);
+      });
+    }
+  };
+  await fill(100);
+  segments.flushAll();
+  await segments.flush();
+  lsm.deferDeletions(60);
+  await settle(() => store.keyspace.removeAll());
+  await fill(3);
+  limitBytes = lsm.bytes;
+  store.housekeeping.eviction.configure(100 * MIB);
+  expect(store.housekeeping.eviction.isDue).toBe(true);
+  await store.housekeeping.eviction.run();
+  expect(lsm.bytes).toBeLessThan(limitBytes / 10);
+  expect(await sizeOf(store)).toBe(3);
+
+  await settle(() => store.keyspace.removeAll());
+  const snapshot = lsm.snapshot();
+  expect(isCheckpoint(snapshot.state)).toBe(true);
+  snapshot.release();
   await store.close();
 });
