@@ -6,6 +6,7 @@
 export const LONGITUDE_MAX = 180;
 export const LATITUDE_MAX = 85.05112878;
 const STEP_MAX = 26;
+const WORD_RANGE = 2 ** 32;
 const EARTH_RADIUS_METERS = 6_372_797.560856;
 /** Half the length of the equator in meters, in the Mercator projection. stepOf() chooses the size of cells by it. */
 const MERCATOR_MAX = 20_037_726.37;
@@ -35,37 +36,54 @@ export const radians = (degrees: number): number => degrees * (Math.PI / 180);
 export const degrees = (angle: number): number => angle / (Math.PI / 180);
 
 const cellOf = (place: Place, step: number, latitudeMax: number): Cell => {
-  const cells = 2 ** step;
+  const cells = 1 << step;
   const x = (place.longitude + LONGITUDE_MAX) / (2 * LONGITUDE_MAX);
   const y = (place.latitude + latitudeMax) / (2 * latitudeMax);
   return { step, x: Math.floor(x * cells), y: Math.floor(y * cells) };
 };
 
-/** Returns the bits of x and y in turn. The lowest bit is one of y, the latitude. */
-const interleaved = ({ step, x, y }: Cell): number => {
-  let bits = 0;
-  for (let bit = step - 1; bit >= 0; bit--)
-    bits = bits * 4 + (Math.floor(x / 2 ** bit) % 2) * 2 + (Math.floor(y / 2 ** bit) % 2);
-  return bits;
+/** Moves the lower 16 bits to the even bits of a word. */
+const spread = (value: number): number => {
+  let bits = value & 0xffff;
+  bits = (bits | (bits << 8)) & 0x00ff00ff;
+  bits = (bits | (bits << 4)) & 0x0f0f0f0f;
+  bits = (bits | (bits << 2)) & 0x33333333;
+  return (bits | (bits << 1)) & 0x55555555;
 };
 
+/** Undoes spread(). */
+const evenBits = (word: number): number => {
+  let bits = word & 0x55555555;
+  bits = (bits | (bits >> 1)) & 0x33333333;
+  bits = (bits | (bits >> 2)) & 0x0f0f0f0f;
+  bits = (bits | (bits >> 4)) & 0x00ff00ff;
+  return (bits | (bits >> 8)) & 0xffff;
+};
+
+/** Returns the bits of x and y in turn. The lowest bit is one of y, the latitude. */
+const interleaved = ({ x, y }: Cell): number =>
+  (2 * spread(x >> 16) + spread(y >> 16)) * WORD_RANGE + (2 * spread(x) + spread(y));
+
 const boundsOf = ({ step, x, y }: Cell): Bounds => {
-  const cells = 2 ** step;
+  const cells = 1 << step;
   const longitude = (at: number) => -LONGITUDE_MAX + (at / cells) * (2 * LONGITUDE_MAX);
   const latitude = (at: number) => -LATITUDE_MAX + (at / cells) * (2 * LATITUDE_MAX);
   return { west: longitude(x), south: latitude(y), east: longitude(x + 1), north: latitude(y + 1) };
 };
 
-export const scoreOf = (place: Place): number => interleaved(cellOf(place, STEP_MAX, LATITUDE_MAX));
+/** Stays within the grid. Redis gives the greatest longitude and latitude a 27th bit, and its searches then miss them. */
+export const scoreOf = (place: Place): number => {
+  const { step, x, y } = cellOf(place, STEP_MAX, LATITUDE_MAX);
+  return interleaved({ step, x: x % 2 ** step, y: Math.min(y, 2 ** step - 1) });
+};
 
 /** Returns the center of the cell that a score stands for. */
 export const placeOf = (score: number): Place => {
-  let [x, y] = [0, 0];
-  for (let bit = STEP_MAX - 1; bit >= 0; bit--) {
-    const pair = Math.floor(score / 4 ** bit) % 4;
-    x = x * 2 + (pair >> 1);
-    y = y * 2 + (pair & 1);
-  }
+  // ZADD can give any score. This is the conversion to 64 bits that Redis has on x86.
+  const bits = score >= 2 ** 64 ? 0 : Math.max(-(2 ** 63), Math.trunc(score));
+  const high = Math.floor(bits / WORD_RANGE);
+  const x = evenBits(high >> 1) * 0x10000 + evenBits(bits >> 1);
+  const y = evenBits(high) * 0x10000 + evenBits(bits);
   const { west, east, south, north } = boundsOf({ step: STEP_MAX, x, y });
   const clamp = (value: number, most: number) => Math.max(-most, Math.min(most, value));
   return {
@@ -76,7 +94,7 @@ export const placeOf = (score: number): Place => {
 
 /** Returns the text of geohash.org for a place. Its latitudes go up to 90, those of scores do not. */
 export const nameOf = (score: number): string => {
-  const bits = interleaved(cellOf(placeOf(score), STEP_MAX, 90));
+  const bits = interleaved(neighbour(cellOf(placeOf(score), STEP_MAX, 90), 0, 0));
   return Array.from({ length: NAME_LENGTH }, (_, index) => {
     // The last character has no bits left.
     const rest = 2 * STEP_MAX - 5 * (index + 1);
@@ -152,7 +170,7 @@ const boundsAround = ({ center, radius, width = 0, height = 0 }: Shape): Bounds 
 };
 
 const neighbour = ({ step, x, y }: Cell, dx: number, dy: number): Cell => {
-  const cells = 2 ** step;
+  const cells = 1 << step;
   return { step, x: (x + dx + cells) % cells, y: (y + dy + cells) % cells };
 };
 
