@@ -167,7 +167,10 @@ export class TrimOptions {
     if (this.#isApproximate) {
       if (this.#limit !== 0)
         count = Math.min(count, this.#limit === NO_LIMIT ? DEFAULT_LIMIT : this.#limit);
-      if (count < entries.count) count -= count % entries.trimStep;
+      // A step that differs from Redis's would keep a multiple of a short stream.
+      const left = entries.count - count;
+      const isExact = left === 0 || (left < NODE_ENTRIES && entries.mayFillNodes);
+      if (!isExact) count -= count % entries.trimStep;
       if (count === 0) return 0;
     }
     if (this.#rule === "acked")

@@ -49,6 +49,17 @@ test("~ trims small entries by the hundred, and large ones one by one", async ()
   expect(await ask("XLEN large")).toBe(3);
 });
 
+test("~ trims a short stream of mixed events exactly, once they may have filled a node", async () => {
+  const lengths = [];
+  for (let job = 0; job < 100; job++) {
+    for (const event of ["added name test", "waiting", "completed returnvalue null prev active"])
+      await ask(`XADD events MAXLEN ~ 20 * event ${event} jobId ${job}`);
+    lengths.push(await ask("XLEN events"));
+  }
+  expect(lengths[9]).toBe(30);
+  expect(new Set(lengths.slice(33))).toEqual(new Set([20]));
+});
+
 test("long replies are whole, and deliver each entry once", async () => {
   const value = "v".repeat(200);
   const entries = (await add(12_000, "XADD long", value)).map((id) => [id, ["f", value]]);

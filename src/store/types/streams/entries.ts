@@ -96,6 +96,13 @@ export class StreamEntries {
     return Math.min(NODE_ENTRIES, Math.floor(NODE_BYTES / this.#root.newestBytes));
   }
 
+  /** Whether Redis may have ended a node for its bytes, judged by the tail. Field names can then make trimStep too large. */
+  get mayFillNodes(): boolean {
+    const tail = this.#tail;
+    const entryBytes = (tail.end - tail.keyAt(0)) / tail.count - ID_BYTES + NODE_ENTRY_OVERHEAD;
+    return entryBytes * Math.min(NODE_ENTRIES, this.#root.entriesAdded) >= NODE_BYTES;
+  }
+
   #belongsToTail(id: StreamId): boolean {
     return this.#tail.count > 0 && this.#tail.compare(id, 0) >= 0;
   }
