@@ -444,15 +444,17 @@ export class KeyScan {
     return candidates;
   }
 
-  /** Returns true if the keys of the candidates from `first` on are few, and all deleted. A queue leaves many such chains. */
+  /** Returns true if the keys of the candidates from `first` on are few, and all deleted. A queue or FLUSHDB leaves many such chains. */
   #areAllGone({ residents, offsets, count }: Candidates, first: number): boolean {
     const { memtable } = this.#parts;
     if (count - first > EXAMINED_MAX) return false;
     for (let index = first; index < count; index++) {
       const resident = residents[index]!;
       const offset = offsets[index]!;
-      const type = typeAt(resident.segment.words, offset);
-      if (isLiveType(type) && !isDead(resident.memory.dead, offset)) return false;
+      const { memory } = resident;
+      const isLive =
+        isLiveType(typeAt(resident.segment.words, offset)) && !isDead(memory.dead, offset);
+      if (isLive && memtable.isVisible(memory.positionOf(offset))) return false;
       countWork(1);
       this.#queryAt(resident, offset);
       const newest = memtable.find(this.#query, this.#query.hash);

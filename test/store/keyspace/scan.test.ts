@@ -425,7 +425,10 @@ describe("Keyspace.size", () => {
   }
 });
 
-describe("keys that are deleted in memory", () => {
+describe.each([
+  ["one by one", (store, keys) => keys.map((key) => remove(store, key))],
+  ["at once", (store) => store.keyspace.removeAll()],
+])("keys that are deleted in memory, %s", (_, removeAll) => {
   const usedChainCount = ({ store }: StoreFixture) =>
     partsOf(store).segments.unflushed.flatMap(({ memory }) =>
       [...memory.usedChains].filter(Boolean),
@@ -435,7 +438,7 @@ describe("keys that are deleted in memory", () => {
     const opened = await open();
     const keys = names("job:", 20);
     await setAll(opened, keys);
-    for (const key of keys) await opened.run((store) => remove(store, key));
+    await opened.run((store) => removeAll(store, keys));
     expect(usedChainCount(opened)).toBeGreaterThan(0);
     expect(await scan(opened, 10)).toEqual([]);
     expect(usedChainCount(opened)).toBe(0);
@@ -447,7 +450,7 @@ describe("keys that are deleted in memory", () => {
     const opened = await open();
     await setAll(opened, ["kept"]);
     const failing = opened.store.runUnit(() => {
-      remove(opened.store, "kept");
+      removeAll(opened.store, ["kept"]);
       expect(opened.store.keyspace.scan(0, 10).keys).toEqual([]);
       throw new Refusal("ERR taken back");
     });
