@@ -23,6 +23,7 @@ const DECIMAL_ORDER_MIN = -4_960;
 const BINARY_ORDER_MAX = 16_400;
 const BINARY_ORDER_MIN = -16_500;
 const FRACTION_DIGITS = 17;
+const FRACTION_SCALE = 10n ** BigInt(FRACTION_DIGITS);
 
 /** Redis refuses longer texts as floats. */
 export const LONG_DOUBLE_TEXT_BYTES_MAX = 5 * 1024 - 1;
@@ -91,7 +92,7 @@ export function addLongDoubles(a: LongDouble, b: LongDouble): LongDouble {
 
 /** Formats as "%.17Lf", without zeros at the end of the fraction. REQUIRES: isFiniteLongDouble(value). */
 export function formatLongDouble(value: LongDouble): string {
-  const scaled = value.mantissa * 10n ** BigInt(FRACTION_DIGITS);
+  const scaled = value.mantissa * FRACTION_SCALE;
   const units =
     value.exponent >= 0
       ? scaled << BigInt(value.exponent)
@@ -112,17 +113,18 @@ function rounded(numerator: bigint, denominator: bigint, power: number): LongDou
   let shift = bitLength(magnitude(numerator)) - bitLength(denominator) - MANTISSA_BITS;
   shift = Math.max(shift, EXPONENT_MIN - power);
   let mantissa = dividedByShift(numerator, denominator, shift);
-  if (bitLength(magnitude(mantissa)) > MANTISSA_BITS) {
+  if (magnitude(mantissa) > LONG_DOUBLE_MAX.mantissa) {
     shift++;
     mantissa = dividedByShift(numerator, denominator, shift);
   }
-  if (bitLength(magnitude(mantissa)) > MANTISSA_BITS) {
+  if (magnitude(mantissa) > LONG_DOUBLE_MAX.mantissa) {
     // Rounding has reached the next power of two.
     mantissa /= 2n;
     shift++;
   }
   const exponent = shift + power;
-  const isTooLarge = exponent + bitLength(magnitude(mantissa)) > EXPONENT_MAX + MANTISSA_BITS;
+  // Only a mantissa at EXPONENT_MIN has fewer than all bits.
+  const isTooLarge = exponent > EXPONENT_MAX;
   return { mantissa, exponent: isTooLarge ? Number.POSITIVE_INFINITY : exponent };
 }
 
@@ -147,7 +149,7 @@ function magnitude(value: bigint): bigint {
 
 /** Returns the number of bits of a number that is not negative. */
 function bitLength(value: bigint): number {
-  if (value === 0n) return 0;
+  if (value <= 0xffff_ffffn) return 32 - Math.clz32(Number(value));
   const text = value.toString(16);
   return text.length * 4 - Math.clz32(Number.parseInt(text[0]!, 16)) + 28;
 }

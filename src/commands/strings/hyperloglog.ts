@@ -14,6 +14,8 @@ const SPARSE_BYTES_MAX = 3000;
 const STEP_KEYS = 16;
 
 const scratch = Buffer.alloc(DENSE_BYTES);
+/** The registers of a command that merges its keys in one step. */
+const sharedRegisters = new Uint8Array(REGISTER_COUNT);
 const estimates = new RecentEstimates();
 
 /** A new buffer for each value would cost more than the rest of PFADD. */
@@ -60,7 +62,8 @@ const pfadd = (context: CommandContext): void => {
 function* mergedRegisters(
   context: CommandContext,
 ): Steps<{ merged: Uint8Array; isDense: boolean }> {
-  const merged = new Uint8Array(REGISTER_COUNT);
+  const isOneStep = context.request.count <= STEP_KEYS;
+  const merged = isOneStep ? sharedRegisters.fill(0) : new Uint8Array(REGISTER_COUNT);
   let isDense = false;
   for (let index = 1; index < context.request.count; index++) {
     if (index % STEP_KEYS === 0) yield;

@@ -321,7 +321,7 @@ export abstract class Collection {
     this.strings = new LongStrings(this.pages);
   }
 
-  /** Called for the object that the first key of a command gets. */
+  /** Called for the objects of a command's first two keys. An intersection looks its members up in the second. */
   keepMorePages(): void {
     this.pages.keepMore();
   }

@@ -49,7 +49,7 @@ class Pool<T extends Collection> {
     let object = this.#objects[this.#used];
     if (object === undefined) {
       object = this.#make();
-      if (this.#objects.push(object) === 1) object.keepMorePages();
+      if (this.#objects.push(object) <= 2) object.keepMorePages();
     }
     this.#used++;
     return object;
