@@ -426,10 +426,15 @@ export class Lsm {
 
   /**
    * Keeps new deletions out of the manifest for so long, so that a flush can catch up with it. A short disk ends that.
-   * An eviction does not: its round begins with a flush, which stores the deletions so far.
+   * An eviction does not: it stores them by a flush.
    */
   deferDeletions(seconds: number): void {
     this.#deferredSeconds = seconds;
+  }
+
+  /** Whether `bytes` may count tables that a deferred deletion has emptied. */
+  get hasDeferredDeletions(): boolean {
+    return this.#deferredSeconds > 0 && this.#deletions.pending.length > 0;
   }
 
   /** If the edit is deferred or finds no room, the log keeps the deletions until a later try or a flush. */

@@ -257,7 +257,16 @@ export class Eviction {
 
   /** Flushes all that has been written, and writes tables anew without what that has replaced. */
   async #free(deadShare: number): Promise<void> {
-    const { lsm, log, segments } = this.#parts;
+    const { lsm, segments } = this.#parts;
+    await this.#flushWritten();
+    // A replica cannot end its active segment, but need not wait until a whole group is full.
+    if (this.#store.replica !== undefined && !this.#store.isSuspended) await segments.flush();
+    const goal = { bytes: GOAL * this.limitBytes, deadShare, jobShareMax: 1 - STOP };
+    if (!this.#store.isSuspended) await lsm.reclaim(goal);
+  }
+
+  async #flushWritten(): Promise<void> {
+    const { log, segments } = this.#parts;
     const end = log.nextSequence;
     // A store that is fed may remove no key, and a flush is its only way to make room.
     while (this.#mayWrite()) {
@@ -268,10 +277,6 @@ export class Eviction {
       if (last.phase === "active") segments.flushAll();
       await Promise.all([segments.flush(), this.#pause()]);
     }
-    // A replica cannot end its active segment, but need not wait until a whole group is full.
-    if (this.#store.replica !== undefined && !this.#store.isSuspended) await segments.flush();
-    const goal = { bytes: GOAL * this.limitBytes, deadShare, jobShareMax: 1 - STOP };
-    if (!this.#store.isSuspended) await lsm.reclaim(goal);
   }
 
   /** Deletes keys of about `bytes`. Returns false if it found none. */
@@ -322,6 +327,8 @@ export class Eviction {
         bytesWanted,
       });
       rankMax = victims.rankMax;
+      // Otherwise live keys would go for the space of deleted ones.
+      if (this.#parts.lsm.hasDeferredDeletions) await this.#flushWritten();
       await this.#remover.each(victims.keys, evict);
       if (hasEvicted) bytesWanted -= victims.bytes;
       left -= victims.next - from;

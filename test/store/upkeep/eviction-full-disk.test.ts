@@ -1,5 +1,5 @@
 /** A cache without `max-data`, on a small disk in memory. */
-import { expect, test } from "bun:test";
+import { expect, spyOn, test } from "bun:test";
 import { isCheckpoint } from "../../../src/store/directory/checkpoint.ts";
 import { MemoryFileSystem } from "../../support/memory-file-system.ts";
 import { openStore, partsOf } from "../../support/store-parts.ts";
@@ -63,49 +63,62 @@ test("spill files lower the limit of a cache only once they take more than is fr
   await store.close();
 });
 
-test("an eviction frees the tables of a deferred deletion first, and leaves a checkpoint for the copy", async () => {
-  let limitBytes = 0;
-  const { store } = await openStore({
-    ...memoryStoreOptions(new MemoryFileSystem()),
-    clock: new MovableClock(),
-    eviction: () => ({
-      policy: "allkeys-random",
-      limitBytes: () => limitBytes,
-      samples: 5,
-      sketchBytes: 1024,
-    }),
-  });
-  const { lsm, segments } = partsOf(store);
-  const settle = async (write) => {
-    await store.runUnit(write);
-    await store.nextTurn();
-    await lsm.waitIdle();
-  };
-  const fill = async (count) => {
-    for (let index = 0; index < count; index++) {
-      const key = Buffer.from(`key-${index}`);
-      await settle(() => {
-        store.select(key, 0, key.length);
-        store.strings.put(VALUE, 0, VALUE.length, 0);
-      });
+test.each(["before", "during"])(
+  "a deferred deletion %s an eviction costs no live key, and no checkpoint",
+  async (when) => {
+    let limitBytes = 0;
+    const { store } = await openStore({
+      ...memoryStoreOptions(new MemoryFileSystem()),
+      clock: new MovableClock(),
+      eviction: () => ({
+        policy: "allkeys-random",
+        limitBytes: () => limitBytes,
+        samples: 5,
+        sketchBytes: 1024,
+      }),
+    });
+    const { lsm, segments } = partsOf(store);
+    const settle = async (write) => {
+      await store.runUnit(write);
+      await store.nextTurn();
+      await lsm.waitIdle();
+    };
+    const fill = async (count) => {
+      for (let index = 0; index < count; index++) {
+        const key = Buffer.from(`key-${index}`);
+        await settle(() => {
+          store.select(key, 0, key.length);
+          store.strings.put(VALUE, 0, VALUE.length, 0);
+        });
+      }
+    };
+    await fill(100);
+    while (segments.unflushed.some(({ memory }) => memory.recordCount > 0)) {
+      segments.flushAll();
+      await Promise.all([segments.flush(), store.nextTurn()]);
     }
-  };
-  await fill(100);
-  segments.flushAll();
-  await segments.flush();
-  lsm.deferDeletions(60);
-  await settle(() => store.keyspace.removeAll());
-  await fill(3);
-  limitBytes = lsm.bytes;
-  store.housekeeping.eviction.configure(100 * MIB);
-  expect(store.housekeeping.eviction.isDue).toBe(true);
-  await store.housekeeping.eviction.run();
-  expect(lsm.bytes).toBeLessThan(limitBytes / 10);
-  expect(await sizeOf(store)).toBe(3);
+    lsm.deferDeletions(60);
+    const replaceKeys = async () => {
+      await settle(() => store.keyspace.removeAll());
+      await fill(10);
+    };
+    if (when === "before") await replaceKeys();
+    else
+      spyOn(lsm.sweeps, "victims").mockImplementationOnce(async (query) => {
+        await replaceKeys();
+        return await lsm.sweeps.victims({ ...query, share: 1, bytesWanted: limitBytes });
+      });
+    limitBytes = lsm.bytes;
+    store.housekeeping.eviction.configure(100 * MIB);
+    expect(store.housekeeping.eviction.isDue).toBe(true);
+    await store.housekeeping.eviction.run();
+    expect(lsm.bytes).toBeLessThan(limitBytes / 5);
+    expect(await sizeOf(store)).toBe(10);
 
-  await settle(() => store.keyspace.removeAll());
-  const snapshot = lsm.snapshot();
-  expect(isCheckpoint(snapshot.state)).toBe(true);
-  snapshot.release();
-  await store.close();
-});
+    await settle(() => store.keyspace.removeAll());
+    const snapshot = lsm.snapshot();
+    expect(isCheckpoint(snapshot.state)).toBe(true);
+    snapshot.release();
+    await store.close();
+  },
+);
