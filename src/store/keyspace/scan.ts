@@ -399,19 +399,10 @@ export class KeyScan {
       view === undefined
         ? CHAIN_COUNT
         : Math.floor(positionOf(view.slot, view.hash) / CHAIN_POSITIONS);
-    const end = Math.min(tableChain, limitChain);
-    for (
-      let chain = Math.floor(position / CHAIN_POSITIONS);
-      chain < end;
-      chain = (chain | 31) + 1
-    ) {
-      countWork(1);
-      let used = 0;
-      for (const { memory } of unflushed) used |= memory.usedChains[chain >>> 5]!;
-      used >>= chain & 31;
-      if (used !== 0) return Math.min(end, chain + 31 - Math.clz32(used & -used));
-    }
-    return end;
+    const start = (position / CHAIN_POSITIONS) | 0;
+    const chain = firstUsedChain(unflushed, start, Math.min(tableChain, limitChain) | 0);
+    countWork(Math.max(0, chain - start) >>> 5);
+    return chain;
   }
 
   /** Records of one chain of the unflushed segments, sorted by position; valid until the next call. */
@@ -484,7 +475,8 @@ export class KeyScan {
     for (;;) {
       const inMemory =
         at < count ? base + Math.floor(order[at]! / ORDER_STEP) : Number.POSITIVE_INFINITY;
-      const inTables = fromTables[table]?.position ?? Number.POSITIVE_INFINITY;
+      const inTables =
+        table < fromTables.length ? fromTables[table]!.position : Number.POSITIVE_INFINITY;
       const position = Math.min(inMemory, inTables);
       if (position >= this.#tablesEnd) break;
       const isFull =
@@ -653,6 +645,18 @@ function sumKnownKeys(counts: KeyCounts, moves: SlotMoves, first: number, count:
 /** Whether a position, or the end of a scan, lies behind the slot that starts at `slotStart`. */
 function isBehind(position: number, slotStart: number): boolean {
   return position === 0 || position >= slotStart + SLOT_POSITIONS;
+}
+
+/** Returns `end` if no segment uses a chain from `start` up to it. */
+function firstUsedChain(unflushed: readonly Resident[], start: number, end: number): number {
+  for (let chain = start; chain < end; chain = (chain | 31) + 1) {
+    let used = 0;
+    for (let index = 0; index < unflushed.length; index++)
+      used |= unflushed[index]!.memory.usedChains[chain >>> 5]!;
+    used >>= chain & 31;
+    if (used !== 0) return Math.min(end, chain + 31 - Math.clz32(used & -used));
+  }
+  return end;
 }
 
 function headsOf(unflushed: readonly Resident[], chain: number): number[] {
