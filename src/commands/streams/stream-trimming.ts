@@ -169,7 +169,7 @@ export class TrimOptions {
         count = Math.min(count, this.#limit === NO_LIMIT ? DEFAULT_LIMIT : this.#limit);
       // A step that differs from Redis's would keep a multiple of a short stream.
       const left = entries.count - count;
-      const isExact = left === 0 || (left < NODE_ENTRIES && entries.mayFillNodes);
+      const isExact = left === 0 || (left < NODE_ENTRIES && entries.mayFillNodes());
       if (!isExact) count -= count % entries.trimStep;
       if (count === 0) return 0;
     }

@@ -58,6 +58,9 @@ test("~ trims a short stream of mixed events exactly, once they may have filled 
   }
   expect(lengths[9]).toBe(30);
   expect(new Set(lengths.slice(33))).toEqual(new Set([20]));
+  // Each of these ends its page.
+  await add(12, "XADD pages MAXLEN ~ 10", "v".repeat(1100));
+  expect(await ask("XLEN pages")).toBe(10);
 });
 
 test("long replies are whole, and deliver each entry once", async () => {

@@ -96,10 +96,14 @@ export class StreamEntries {
     return Math.min(NODE_ENTRIES, Math.floor(NODE_BYTES / this.#root.newestBytes));
   }
 
-  /** Whether Redis may have ended a node for its bytes, judged by the tail. Field names can then make trimStep too large. */
-  get mayFillNodes(): boolean {
-    const tail = this.#tail;
-    const entryBytes = (tail.end - tail.keyAt(0)) / tail.count - ID_BYTES + NODE_ENTRY_OVERHEAD;
+  /**
+   * Returns true if Redis may have ended a node for its bytes, judged by the newest page. Field names can then make trimStep too
+   * large. Moves the position. REQUIRES: there are entries.
+   */
+  mayFillNodes(): boolean {
+    this.last();
+    const page = this.#tailIndex === IN_TREE ? this.tree.page : this.#tail;
+    const entryBytes = (page.end - page.keyAt(0)) / page.count - ID_BYTES + NODE_ENTRY_OVERHEAD;
     return entryBytes * Math.min(NODE_ENTRIES, this.#root.entriesAdded) >= NODE_BYTES;
   }
 
