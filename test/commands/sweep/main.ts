@@ -64,6 +64,7 @@ const cluster = await DkvCluster.start({
   preload,
 });
 for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => cluster.stop());
+const lastLogs = () => cluster.nodes.map(({ output }) => output.slice(-4000)).join("\n---\n");
 const writer = await writerOf(cluster);
 const replicas = await replicasOf(cluster);
 const sweep = new Sweep([writer.port, replicas[0]!.port], scale);
@@ -78,7 +79,7 @@ async function send(specs: typeof SWEPT): Promise<void> {
       const result = await run();
       const before = epoch;
       epoch = await field(writer, "dkv", "cluster_epoch");
-      if (epoch !== before) fail(`a failover under ${result.title}`);
+      if (epoch !== before) fail(`a failover under ${result.title}\n${lastLogs()}`);
       else if (result.isClosed) fail(`a closed connection under ${result.title}`);
       else passed++;
       if (result.silence > longest.silence) longest = result;
@@ -110,7 +111,7 @@ try {
   const lost = values.filter((value, at) => value !== acknowledged[at]);
   (lost.length > 0 ? fail : say)(`${lost.length} of ${values.length} acknowledged writes are lost`);
 } catch (error) {
-  fail(`${error}\n${cluster.nodes.map(({ output }) => output.slice(-2000)).join("\n---\n")}`);
+  fail(`${error}\n${lastLogs()}`);
 }
 phase = "over";
 await cluster.stop();
