@@ -8,7 +8,7 @@
  * One save runs at a time. All requests that come meanwhile share the next one. LASTSAVE speaks of the file if there is one, since a
  * job copies the file as soon as LASTSAVE changes.
  */
-import type { Clock } from "../base/clock.ts";
+import { type Clock, sleep } from "../base/clock.ts";
 import type { Logger } from "../base/logger.ts";
 import type { Store } from "../store/store.ts";
 import type { Statistics } from "./statistics/statistics.ts";
@@ -231,7 +231,7 @@ export class Saves<Server extends SavingServer> {
     const endMs = clock.monotonicMs() + SETTLE_MS_MAX;
     let index: number | undefined;
     while (!this.#isStopping) {
-      await new Promise<void>((resolve) => clock.after(POLL_MS, resolve));
+      await sleep(clock, POLL_MS);
       const { isSuspended, hold, log, committed, pipeline } = server.store;
       if (!isSuspended && !hold.isTaken) {
         // A node that has stepped down may have lost its newest frames.

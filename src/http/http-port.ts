@@ -12,7 +12,7 @@
  */
 
 import { AssertionError } from "../base/assert.ts";
-import type { Clock } from "../base/clock.ts";
+import { type Clock, sleep } from "../base/clock.ts";
 import type { Logger } from "../base/logger.ts";
 import type { TlsCredentials } from "../base/net/tls-credentials.ts";
 import { CLUSTER_LOST } from "../cluster/current-topology.ts";
@@ -137,8 +137,7 @@ export class HttpPort {
     this.#isStopping = true;
     const { clock } = this.#options;
     const deadline = clock.monotonicMs() + DRAIN_MS_MAX;
-    while (this.#active > 0 && clock.monotonicMs() < deadline)
-      await new Promise<void>((resolve) => clock.after(DRAIN_POLL_MS, resolve));
+    while (this.#active > 0 && clock.monotonicMs() < deadline) await sleep(clock, DRAIN_POLL_MS);
   }
 
   /** Ends all connections. */

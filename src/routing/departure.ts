@@ -5,7 +5,7 @@
  * Without it, a connection would close under a command. Clients then send the command again to any node: a write may run
  * twice, and a read may reach a replica that is behind.
  */
-import type { Clock } from "../base/clock.ts";
+import { type Clock, sleep } from "../base/clock.ts";
 import type { CurrentTopology } from "../cluster/current-topology.ts";
 import type { RoutingCounts } from "../execution/router.ts";
 
@@ -29,6 +29,6 @@ export async function clientsGone(node: Departing, clock: Clock): Promise<void> 
     const isFollowed = node.topology.value.setOf(node.id)?.writer !== undefined;
     if (isFollowed && redirects + forwards === misses) return;
     misses = redirects + forwards;
-    await new Promise<void>((resolve) => clock.after(QUIET_MS, resolve));
+    await sleep(clock, QUIET_MS);
   }
 }

@@ -5,7 +5,7 @@
  *   Listeners → Session per connection → Dispatcher → Store;   Store.committed grows → gated sessions send
  */
 
-import type { Clock, Timer } from "../base/clock.ts";
+import { type Clock, sleep, type Timer } from "../base/clock.ts";
 import type { SpillFile } from "../base/disk/spill-file.ts";
 import type { Logger } from "../base/logger.ts";
 import type { MemoryAccount } from "../base/memory/memory-account.ts";
@@ -506,7 +506,7 @@ export class Server {
       else session.closeAfterReplies();
     }
     while (clients.count > 0 && clock.monotonicMs() < deadline) {
-      await new Promise<void>((resolve) => clock.after(DRAIN_POLL_MS, resolve));
+      await sleep(clock, DRAIN_POLL_MS);
     }
     for (const session of [...clients.all()]) session.kill();
     this.#host.spiller.stop();

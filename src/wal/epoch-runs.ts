@@ -17,7 +17,7 @@
  *   {"format":1,"runs":[[epoch,first],…],"checksum":"<XXH64 of the text of runs, 16 hex digits>"}
  */
 import { z } from "zod";
-import { xxh64 } from "../base/bytes/checksum.ts";
+import { checksumText } from "../base/bytes/checksum.ts";
 import type { FileSystem } from "../base/disk/file-system.ts";
 import {
   isDamagedFile,
@@ -185,7 +185,8 @@ export function readEpochs(fileSystem: FileSystem, directory: string): EpochRun[
   const bytes = readSmallFile(fileSystem, path);
   try {
     const content = schema.parse(JSON.parse(bytes.toString("utf8")));
-    if (checksumOf(content.runs) !== content.checksum) throw new Error("wrong checksum");
+    if (checksumText(JSON.stringify(content.runs)) !== content.checksum)
+      throw new Error("wrong checksum");
     return content.runs.map(([epoch, first]) => ({ epoch, first }));
   } catch (cause) {
     throw new CorruptionError("the log's epochs cannot be read", { path, offset: 0, cause });
@@ -194,12 +195,6 @@ export function readEpochs(fileSystem: FileSystem, directory: string): EpochRun[
 
 function encodeEpochs(all: readonly EpochRun[]): string {
   const runs = all.map(({ epoch, first }) => [epoch, first] as const);
-  const content = { format: FORMAT, runs, checksum: checksumOf(runs) };
+  const content = { format: FORMAT, runs, checksum: checksumText(JSON.stringify(runs)) };
   return `${JSON.stringify(content)}\n`;
-}
-
-function checksumOf(runs: readonly (readonly [number, number])[]): string {
-  return xxh64(Buffer.from(JSON.stringify(runs)))
-    .toString(16)
-    .padStart(16, "0");
 }

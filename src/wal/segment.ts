@@ -17,6 +17,7 @@
  */
 
 import { assert } from "../base/assert.ts";
+import { firstNotBefore } from "../base/binary-search.ts";
 import type { File } from "../base/disk/file-system.ts";
 import { DiskFullError } from "../base/errors.ts";
 import { Lender } from "../base/memory/loans.ts";
@@ -310,14 +311,8 @@ export class Segment {
 
   /** The last marked frame at or before `index`. REQUIRES: the segment holds `index`. */
   markBefore(index: number): { readonly index: number; readonly offset: number } {
-    let low = 0;
-    let high = this.#marked.length;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      if (this.#marked[middle]! <= index) low = middle + 1;
-      else high = middle;
-    }
-    return { index: this.#marked[low - 1]!, offset: this.#markedAt[low - 1]! };
+    const mark = firstNotBefore(this.#marked.length, (at) => this.#marked[at]! <= index) - 1;
+    return { index: this.#marked[mark]!, offset: this.#markedAt[mark]! };
   }
 
   /** Its frames from offset `end` on are gone. */

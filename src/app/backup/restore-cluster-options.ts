@@ -1,6 +1,7 @@
 /** The options of `dkv restore --cluster`, and the connection to the ZooKeeper that they name. */
 import { type Command, InvalidArgumentError } from "commander";
 import { StartupError } from "../../base/errors.ts";
+import { shellWord } from "../../base/text/typed-words.ts";
 import type { ZookeeperCoordinator } from "../../cluster/coordination/zookeeper-coordinator.ts";
 import type { Config } from "../../config/config.ts";
 import { loadToolConfig, withToolSession } from "../node/open-coordinator.ts";
@@ -112,8 +113,4 @@ export function repeatedCommand(command: string, program: Command): string {
     return option.required ? [option.long!, `${program.getOptionValue(name)}`] : [option.long!];
   });
   return [command, "restore", ...[program.args[0]!, ...words].map(shellWord)].join(" ");
-}
-
-function shellWord(word: string): string {
-  return /^[\w./:,=@+-]+$/.test(word) ? word : `'${word.replaceAll("'", `'\\''`)}'`;
 }

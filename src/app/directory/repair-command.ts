@@ -10,6 +10,7 @@ import { DirectoryLock, requireUnused } from "../../base/disk/directory-lock.ts"
 import type { FileSystem } from "../../base/disk/file-system.ts";
 import { makeScratchDirectory, removeTree } from "../../base/disk/scratch-files.ts";
 import { CorruptionError, DiskError, StartupError } from "../../base/errors.ts";
+import { shellWord } from "../../base/text/typed-words.ts";
 import { CUT_DIRECTORY } from "../../store/log/segment-file.ts";
 import { cutLog } from "../../store/repair/cut-log.ts";
 import { listGivenUp } from "../../store/repair/given-up.ts";
@@ -23,7 +24,6 @@ import {
   formatUnreadable,
   repairCommandLine,
   SHOWN_KEYS_MAX,
-  shellWord,
 } from "./repair-report.ts";
 
 const EXIT_DONE = 0;

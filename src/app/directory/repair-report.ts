@@ -1,6 +1,7 @@
 /** Formats what a repair gives up, and the command line of a repair for other messages. */
 import { databaseOfQualified, keyOfQualified, SYSTEM_DATABASE } from "../../base/slots/database.ts";
 import { counted } from "../../base/text/figures.ts";
+import { shellWord } from "../../base/text/typed-words.ts";
 import { quoteBytes } from "../../resp/reply-text.ts";
 import { databasesBySpace, type GivenUp, type GivenUpKey } from "../../store/repair/given-up.ts";
 import type { CutPlan } from "../../store/repair/plan-cut.ts";
@@ -15,10 +16,6 @@ const TIME_FORMAT = new Intl.DateTimeFormat("sv-SE", {
   timeStyle: "medium",
   timeZone: "UTC",
 });
-
-export function shellWord(text: string): string {
-  return /^[\w@%+=:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
-}
 
 /** The command that says what a cut at `frame` gives up, ready for a shell. */
 export function repairCommandLine(command: string, directory: string, frame: number): string {

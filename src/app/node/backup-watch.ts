@@ -6,6 +6,7 @@
  * BGSAVE to the writer and waits for its end.
  */
 import type { Archiver } from "../../backup/archiver/archiver.ts";
+import { sleep } from "../../base/clock.ts";
 import type { ServerContext } from "../../execution/handler.ts";
 import type { OtherNodes } from "../../execution/other-nodes.ts";
 import type { BackupControl, BackupReport } from "../../execution/saves.ts";
@@ -131,7 +132,7 @@ export class BackupWatch implements BackupControl {
     const reply = await others.askWriter("BGSAVE", isBaseForced ? "BASE" : "SCHEDULE");
     if (!`${reply}`.startsWith("+")) return NO_WRITER;
     while (!this.#isStopping) {
-      await new Promise<void>((resolve) => this.#server.clock.after(SAVE_POLL_MS, resolve));
+      await sleep(this.#server.clock, SAVE_POLL_MS);
       if (this.#others === undefined) return this.#saveHere(isBaseForced);
       const isTold = await this.#ask();
       if (!isTold && this.#isWriterSilent) return NO_WRITER;

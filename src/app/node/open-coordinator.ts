@@ -1,6 +1,6 @@
 /** Connects to ZooKeeper as the directives say, for a node and for the tools that read its configuration. */
 import type { ConnectionOptions } from "node:tls";
-import type { Clock } from "../../base/clock.ts";
+import { type Clock, sleep } from "../../base/clock.ts";
 import { StartupError } from "../../base/errors.ts";
 import { createLogger, type Logger } from "../../base/logger.ts";
 import { readAuthorities, readIdentity, TlsError, trustedFor } from "../../base/net/tls-files.ts";
@@ -47,7 +47,7 @@ export async function untilConnected(coordinator: Coordinator, clock: Clock): Pr
       throw new StartupError(
         "ZooKeeper does not answer: check zookeeper, zookeeper-auth and zookeeper-tls",
       );
-    await new Promise<void>((resolve) => clock.after(POLL_MS, resolve));
+    await sleep(clock, POLL_MS);
   }
 }
 

@@ -4,6 +4,8 @@
  *     a server by itself     with aclfile or user lines: in memory, as in Redis. Otherwise in the file USERS
  *     a node of a cluster    in ZooKeeper. A cluster without users takes those of the configuration, or else those of USERS
  */
+
+import { sleep } from "../../base/clock.ts";
 import { isDamagedFile } from "../../base/disk/whole-files.ts";
 import { DiskError, StartupError } from "../../base/errors.ts";
 import type { Logger } from "../../base/logger.ts";
@@ -197,7 +199,7 @@ export class NodeUsers {
       isCurrent: false,
       lapsedAtMs: clock.monotonicMs(),
       usersVersion: 0,
-      changed: () => new Promise((resolve) => clock.after(LOOK_MS, resolve)),
+      changed: () => sleep(clock, LOOK_MS),
     };
     started.then(() => {
       users.lease = this.held;

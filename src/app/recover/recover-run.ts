@@ -6,6 +6,7 @@
  */
 import { sleep } from "../../base/clock.ts";
 import { StartupError } from "../../base/errors.ts";
+import { addressOf } from "../../base/text/typed-words.ts";
 import type { Coordinator } from "../../cluster/coordination/coordinator.ts";
 import { DocumentError } from "../../cluster/coordination/documents.ts";
 import type { ZookeeperCoordinator } from "../../cluster/coordination/zookeeper-coordinator.ts";
@@ -17,7 +18,7 @@ import {
   recoverCluster,
   requireEmpty,
 } from "../../cluster/recovery/recover-cluster.ts";
-import { addressOf, knownNodes, type RecoveryWish } from "../../cluster/recovery/verdict.ts";
+import { knownNodes, type RecoveryWish } from "../../cluster/recovery/verdict.ts";
 import { addressesOf, clientOptions } from "../../tools/client/connection-options.ts";
 import { formatAddress, type ServerAddress } from "../../tools/client/resp-client.ts";
 import { idsLike, writerOf } from "../../tools/cluster/cluster-names.ts";

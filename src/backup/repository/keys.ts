@@ -12,7 +12,7 @@
  */
 import { createHmac } from "node:crypto";
 import { z } from "zod";
-import { xxh64 } from "../../base/bytes/checksum.ts";
+import { checksumText } from "../../base/bytes/checksum.ts";
 import { readTextFile } from "../../base/disk/text-file.ts";
 import { StartupError } from "../../base/errors.ts";
 import {
@@ -144,6 +144,5 @@ export function decodeRepositoryDocument(bytes: Buffer, address: string): Reposi
 }
 
 function checksumOf({ id, key }: RepositoryDocument): string {
-  const text = JSON.stringify([id, key?.salt, key?.wrapped]);
-  return xxh64(Buffer.from(text)).toString(16).padStart(16, "0");
+  return checksumText(JSON.stringify([id, key?.salt, key?.wrapped]));
 }

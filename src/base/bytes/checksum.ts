@@ -14,6 +14,11 @@ export function xxh64(bytes: Uint8Array): bigint {
   return Bun.hash.xxHash64(bytes);
 }
 
+/** The checksum in 16 hexadecimal digits, as files of JSON store it. */
+export function checksumText(covered: Uint8Array | string): string {
+  return Bun.hash.xxHash64(covered).toString(16).padStart(16, "0");
+}
+
 /** Writes XXH64(covered) to target[offset, offset + 8), little-endian. */
 export function writeChecksum(covered: Uint8Array, target: Uint8Array, offset: number): void {
   scratch.setBigUint64(0, Bun.hash.xxHash64(covered), true);

@@ -14,7 +14,7 @@
  */
 
 import type { FileSystem } from "../../base/disk/file-system.ts";
-import { readSmallFile } from "../../base/disk/whole-files.ts";
+import { readSmallFile, removeIfPresent } from "../../base/disk/whole-files.ts";
 import { StartupError } from "../../base/errors.ts";
 import { SLOT_COUNT } from "../../base/slots/slot.ts";
 import type { Coordinator, Operation } from "../coordination/coordinator.ts";
@@ -62,8 +62,7 @@ export function writeFounderNote(fileSystem: FileSystem, directory: string, ids:
 }
 
 export function removeFounderNote(fileSystem: FileSystem, directory: string): void {
-  const path = `${directory}/${FOUNDER_FILE}`;
-  if (fileSystem.exists(path)) fileSystem.remove(path);
+  removeIfPresent(fileSystem, `${directory}/${FOUNDER_FILE}`);
 }
 
 /**

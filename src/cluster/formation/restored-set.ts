@@ -13,7 +13,7 @@
  */
 
 import type { FileSystem } from "../../base/disk/file-system.ts";
-import { readSmallFile, writeSmallFile } from "../../base/disk/whole-files.ts";
+import { readSmallFile, removeIfPresent, writeSmallFile } from "../../base/disk/whole-files.ts";
 import { CorruptionError, StartupError } from "../../base/errors.ts";
 import { RESTORED_SET_FILE } from "../../store/directory/restore-marker.ts";
 import type { Coordinator } from "../coordination/coordinator.ts";
@@ -72,8 +72,7 @@ export function writeRestoredSetNote(
 }
 
 export function removeRestoredSetNote(fileSystem: FileSystem, directory: string): void {
-  const path = `${directory}/${RESTORED_SET_FILE}`;
-  if (fileSystem.exists(path)) fileSystem.remove(path);
+  removeIfPresent(fileSystem, `${directory}/${RESTORED_SET_FILE}`);
 }
 
 /**

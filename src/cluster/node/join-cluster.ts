@@ -27,7 +27,7 @@
  * other's place.
  */
 
-import type { Clock } from "../../base/clock.ts";
+import { type Clock, sleep } from "../../base/clock.ts";
 import type { FileSystem } from "../../base/disk/file-system.ts";
 import { StartupError } from "../../base/errors.ts";
 import type { Logger } from "../../base/logger.ts";
@@ -227,7 +227,7 @@ async function requireAwaited(
     const outcome = await isAwaited(coordinator, founder, cluster);
     if (outcome === true) return;
     if (outcome === false) break;
-    await new Promise<void>((resolve) => clock.after(RETRY_MS, resolve));
+    await sleep(clock, RETRY_MS);
   }
   // Copies that are made from now on must not share the ids.
   removeFounderNote(fileSystem, directory);
@@ -246,7 +246,7 @@ async function enterRestoredSet(
       `${directory} has lost the data that was restored into it: empty it, and restore the set again`,
     );
   while (!(await takePlace(coordinator, directory, note, founderLog.epoch)))
-    await new Promise<void>((resolve) => clock.after(RETRY_MS, resolve));
+    await sleep(clock, RETRY_MS);
 }
 
 function requireSlotHash({ slotHash = "crc32" }: JoinOptions, cluster: ClusterDocument): void {
@@ -323,7 +323,7 @@ async function findCluster(
     if (isLost === false && (await makeCluster(options, contents))) continue;
     if (isLost === true && !hasWarned) logger.warn({}, AWAITS_RECOVERY);
     hasWarned ||= isLost === true;
-    await new Promise<void>((resolve) => clock.after(RETRY_MS, resolve));
+    await sleep(clock, RETRY_MS);
   }
 }
 

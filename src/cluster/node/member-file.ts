@@ -13,7 +13,7 @@
  */
 import { z } from "zod";
 import { assert } from "../../base/assert.ts";
-import { xxh64 } from "../../base/bytes/checksum.ts";
+import { checksumText } from "../../base/bytes/checksum.ts";
 import type { File, FileSystem } from "../../base/disk/file-system.ts";
 import { isDamagedFile, readSmallFile } from "../../base/disk/whole-files.ts";
 import { CorruptionError, DiskFullError } from "../../base/errors.ts";
@@ -244,7 +244,5 @@ function checksumOf(content: MemberState): string {
     isExposed,
     marksFrom,
   ];
-  return xxh64(Buffer.from(JSON.stringify(fields)))
-    .toString(16)
-    .padStart(16, "0");
+  return checksumText(JSON.stringify(fields));
 }

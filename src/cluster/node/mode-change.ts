@@ -13,7 +13,7 @@
  *   failover the cluster has one mode or the other, and there is nothing to clean up.
  */
 
-import type { Clock } from "../../base/clock.ts";
+import { type Clock, sleep } from "../../base/clock.ts";
 import { knowsPlainMode } from "../../base/record/formats.ts";
 import { Refusal } from "../../base/reply-errors.ts";
 import type { Databases } from "../../store/keyspace/databases.ts";
@@ -227,8 +227,7 @@ export class ModeChange {
 
   /** Waits for `isDone`. Throws a Refusal when the term ends, since its store may never answer. */
   async #until(term: WriterTerm, isDone: () => boolean): Promise<void> {
-    while (this.#term === term && !isDone())
-      await new Promise<void>((resolve) => this.#options.clock.after(POLL_MS, resolve));
+    while (this.#term === term && !isDone()) await sleep(this.#options.clock, POLL_MS);
     if (this.#term !== term) throw new Refusal(DEPOSED);
   }
 

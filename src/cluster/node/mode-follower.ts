@@ -11,7 +11,7 @@
  * - It does not become a writer before it has read the mode again: see guard().
  */
 
-import type { Clock, Timer } from "../../base/clock.ts";
+import { type Clock, sleep, type Timer } from "../../base/clock.ts";
 import type { Logger } from "../../base/logger.ts";
 import type { Coordinator, Document, Subscription } from "../coordination/coordinator.ts";
 import type { FoundDocument } from "../coordination/document-folder.ts";
@@ -80,7 +80,7 @@ export class ModeFollower {
   /** Resolves when the node has the mode of a fresh read, or has stopped. */
   async catchUp(): Promise<void> {
     while (!this.#isStopped && !(await this.#read(true)))
-      await new Promise<void>((resolve) => this.#options.clock.after(RETRY_MS, resolve));
+      await sleep(this.#options.clock, RETRY_MS);
   }
 
   /**

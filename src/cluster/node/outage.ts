@@ -1,6 +1,7 @@
 /** Explains why a cluster does not serve, as one node sees it: for the log, and through INFO for `dkv cluster status`. */
 import type { Clock, Timer } from "../../base/clock.ts";
 import type { Logger } from "../../base/logger.ts";
+import { addressOf } from "../../base/text/typed-words.ts";
 import type { CurrentTopology } from "../current-topology.ts";
 import type { SetShape } from "../formation/placement.ts";
 import { nodesOf, type TopologyNode, type TopologySet } from "../topology.ts";
@@ -56,7 +57,7 @@ function whyUnformed({ topology, shape }: OutageView): string {
 }
 
 function nameOf({ host, port, tlsPort }: TopologyNode): string {
-  return `${host.includes(":") ? `[${host}]` : host}:${port || tlsPort}`;
+  return addressOf({ host, port: port || tlsPort });
 }
 
 /** Logs each cause that two looks in a row have found, and again once a minute. A usual failover is over sooner. */

@@ -13,7 +13,7 @@
  * A write that fails is tried again. If the node waits for that write, the old file would mislead a recovery, and is removed: a
  * missing one makes the recovery ask for more nodes. The users' rules are in the file USERS, with their own version.
  */
-import { xxh64 } from "../../base/bytes/checksum.ts";
+import { checksumText } from "../../base/bytes/checksum.ts";
 import type { Clock, Timer } from "../../base/clock.ts";
 import type { FileSystem } from "../../base/disk/file-system.ts";
 import { readSmallFile } from "../../base/disk/whole-files.ts";
@@ -77,7 +77,7 @@ export function readKept(place: KeptPlace, clusterId?: string): KeptContent | un
   try {
     const { format, content, checksum } = JSON.parse(`${readSmallFile(place.fileSystem, path)}`);
     if (format !== FORMAT) throw new Error(`format ${format}`);
-    if (checksum !== checksumOf(JSON.stringify(content))) throw new Error("wrong checksum");
+    if (checksum !== checksumText(JSON.stringify(content))) throw new Error("wrong checksum");
     return clusterId === undefined || content.cluster.id === clusterId ? content : undefined;
   } catch (error) {
     place.logger.warn({ path, error }, UNREADABLE);
@@ -88,10 +88,6 @@ export function readKept(place: KeptPlace, clusterId?: string): KeptContent | un
 /** Returns true if the kept documents show that the cluster had stored users. */
 export function hadUsers(kept: KeptContent | undefined): boolean {
   return kept !== undefined && (kept.users !== undefined || hasUsers(kept.cluster));
-}
-
-function checksumOf(text: string): string {
-  return xxh64(Buffer.from(text)).toString(16).padStart(16, "0");
 }
 
 /** Returns a text that differs if a node would have to wait for the file. */
@@ -289,7 +285,7 @@ export class KeptDocuments {
   async #replace(content: string): Promise<void> {
     const { fileSystem, directory } = this.#options;
     const path = `${directory}/${DOCUMENTS_FILE}`;
-    const text = `{"format":${FORMAT},"content":${content},"checksum":"${checksumOf(content)}"}\n`;
+    const text = `{"format":${FORMAT},"content":${content},"checksum":"${checksumText(content)}"}\n`;
     const file = fileSystem.open(`${path}.new`, "create");
     try {
       file.write(Buffer.from(text), 0);

@@ -20,6 +20,7 @@
 import { knowsRecovery } from "../../base/record/formats.ts";
 import { SLOT_COUNT } from "../../base/slots/slot.ts";
 import type { SlotRange } from "../../base/slots/slot-ranges.ts";
+import { addressOf } from "../../base/text/typed-words.ts";
 import {
   type ClusterDocument,
   hasUsers,
@@ -36,7 +37,6 @@ import { examineSet, type FoundSet } from "./found-set.ts";
 import { type KnownSets, knownSets } from "./known-sets.ts";
 import { decideOwners, type EndedMove } from "./slot-owners.ts";
 import {
-  addressOf,
   knownNodes,
   type RecoveryRefusal,
   type RecoveryWish,

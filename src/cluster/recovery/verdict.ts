@@ -1,4 +1,6 @@
 /** The operator's wish for a recovery, and what the decision has to tell the operator (plan.ts). */
+
+import { addressOf } from "../../base/text/typed-words.ts";
 import type { NodeDocument } from "../coordination/documents.ts";
 import type { NodeReport } from "../orphan/node-report.ts";
 
@@ -22,10 +24,6 @@ export interface RecoveryRefusal {
 
 export function shortName(id: string): string {
   return id.slice(0, ID_SHOWN);
-}
-
-export function addressOf({ host, port }: Pick<NodeDocument, "host" | "port">): string {
-  return host.includes(":") ? `[${host}]:${port}` : `${host}:${port}`;
 }
 
 /** Returns all nodes that a report names, by id. A reporter has the address that it announces now. */

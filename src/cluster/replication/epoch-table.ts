@@ -15,6 +15,7 @@
  */
 
 import { assert } from "../../base/assert.ts";
+import { firstNotBefore } from "../../base/binary-search.ts";
 import { varintBytes, writeVarint } from "../../base/bytes/varint.ts";
 import { EPOCH_RUNS_MAX, type EpochRun, KEPT_RUNS, recentRuns } from "../../wal/epoch-runs.ts";
 import type { FieldReader } from "./field-reader.ts";
@@ -126,14 +127,7 @@ export class EpochTable {
 
   /** Number of the run that holds `index`: the last one that starts at or before it; −1 for index 0. */
   #runAt(index: number): number {
-    let low = 0;
-    let high = this.#runs.length;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      if (this.#runs[middle]!.first <= index) low = middle + 1;
-      else high = middle;
-    }
-    return low - 1;
+    return firstNotBefore(this.#runs.length, (at) => this.#runs[at]!.first <= index) - 1;
   }
 }
 

@@ -5,6 +5,7 @@
  */
 
 import { copyOf } from "../../base/bytes/bytes.ts";
+import { sleep } from "../../base/clock.ts";
 import { Refusal } from "../../base/reply-errors.ts";
 import type { SlotRange } from "../../base/slots/slot-ranges.ts";
 import { hasNone, slotsOf } from "../../base/slots/slot-ranges.ts";
@@ -145,7 +146,7 @@ export class DestinationMoveDriver {
       const piece = { number, before, resume, records, sourceClockMs, format, search };
       const index = isUsable ? await this.#take(piece) : undefined;
       const isRefused = index === undefined;
-      if (isRefused) await new Promise<void>((resolve) => clock.after(REFUSED_MS, resolve));
+      if (isRefused) await sleep(clock, REFUSED_MS);
       this.#reportCommit(index ?? 0);
       this.#deliver({ type: "taken", isRefused });
     });

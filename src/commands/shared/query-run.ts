@@ -5,6 +5,7 @@
  * Why not a job: each write of the index would void it.
  */
 
+import { sleep } from "../../base/clock.ts";
 import { showProgress } from "../../base/progress.ts";
 import { CommandError, Refusal } from "../../base/reply-errors.ts";
 import type { CommandContext, Handler } from "../../execution/handler.ts";
@@ -106,7 +107,7 @@ async function finishInTurns<T>(
   try {
     for (let isDone = false; !isDone; ) {
       if (run.memory.isShort && !client.isClosed) await run.memory.grow();
-      if (!run.isReady) await new Promise<void>((resolve) => server.clock.after(WAIT_MS, resolve));
+      if (!run.isReady) await sleep(server.clock, WAIT_MS);
       await store.nextTurn();
       if (client.isClosed) throw ABANDONED;
       await store.runUnit(() => {

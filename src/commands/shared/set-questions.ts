@@ -5,6 +5,7 @@
  * asks again. So a move neither hides a key nor shows it twice.
  */
 
+import { sleep } from "../../base/clock.ts";
 import { SCARCE_BYTES_MAX } from "../../base/memory/memory-account.ts";
 import { formatOfVersion } from "../../base/record/formats.ts";
 import { CommandError, OUT_OF_MEMORY, Refusal, WritersRead } from "../../base/reply-errors.ts";
@@ -55,7 +56,7 @@ async function mayAskAgain(
   { server: { clock }, client }: CommandContext,
   endMs: number,
 ): Promise<boolean> {
-  await new Promise<void>((resolve) => clock.after(RETRY_MS, resolve));
+  await sleep(clock, RETRY_MS);
   return clock.monotonicMs() <= endMs && !client.isClosed;
 }
 

@@ -5,6 +5,7 @@
  * a thousand slots does not push a failover out of the list.
  */
 import { addSlots, rangesOfSlots } from "../../base/slots/slot-ranges.ts";
+import { addressOf } from "../../base/text/typed-words.ts";
 import type { Topology, TopologyNode, TopologySet } from "../../cluster/topology.ts";
 import type { ClusterChange, ClusterEvent } from "./overview-answer.ts";
 
@@ -13,10 +14,6 @@ const MERGE_MS_MAX = 10_000;
 const NAMES_MAX = 100;
 
 type NamedKind = Extract<ClusterChange, { names: unknown }>["kind"];
-
-export function addressOf({ host, port }: Pick<TopologyNode, "host" | "port">): string {
-  return host.includes(":") ? `[${host}]:${port}` : `${host}:${port}`;
-}
 
 function nodesById({ nodes, spares }: Topology): Map<string, TopologyNode> {
   return new Map([...nodes, ...spares].map((node) => [node.id, node]));

@@ -9,6 +9,7 @@
  */
 import type { SetRisk } from "../../base/slots/failure-domains.ts";
 import { SLOT_COUNT } from "../../base/slots/slot.ts";
+import { addressOf } from "../../base/text/typed-words.ts";
 import { nodesOf, type Topology, type TopologyNode } from "../../cluster/topology.ts";
 import { summaryFields } from "../../commands/admin/info/summary.ts";
 import { sectionText } from "../../commands/admin/info/text.ts";
@@ -23,7 +24,7 @@ import type {
   OverviewSet,
   UnchangedOverview,
 } from "./overview-answer.ts";
-import { addressOf, ClusterHistory } from "./overview-events.ts";
+import { ClusterHistory } from "./overview-events.ts";
 import { movesUnderWay, PlannedMoves, restOf } from "./overview-moves.ts";
 import { type AskNode, everyMsFor, FigureSurvey, type Standings } from "./overview-survey.ts";
 

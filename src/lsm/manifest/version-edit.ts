@@ -12,6 +12,7 @@
  */
 
 import { z } from "zod";
+import { firstNotBefore } from "../../base/binary-search.ts";
 import { STORED_SLOT_COUNT } from "../../base/slots/database.ts";
 import { SLOT_COUNT } from "../../base/slots/slot.ts";
 import { positionOf, SLOT_POSITIONS } from "../keys/order-key.ts";
@@ -235,14 +236,7 @@ function addToRun(run: Pieces, added: readonly TableMeta[]): Pieces | string {
 
 /** Index of the first piece of a run that ends at or after `position`. */
 export function firstPieceFrom(run: Pieces, position: number): number {
-  let low = 0;
-  let high = run.length;
-  while (low < high) {
-    const middle = (low + high) >>> 1;
-    if (run[middle]!.at(-1)!.maxPosition < position) low = middle + 1;
-    else high = middle;
-  }
-  return low;
+  return firstNotBefore(run.length, (at) => run[at]!.at(-1)!.maxPosition < position);
 }
 
 /** Returns the levels and the pieces that may have a table at one of the positions. */
@@ -264,14 +258,7 @@ function describeProblem(table: TableMeta): string | undefined {
 
 /** Index of the first table of a run that ends at or behind `position`. */
 export function firstTableFrom(tables: readonly TableMeta[], position: number): number {
-  let low = 0;
-  let high = tables.length;
-  while (low < high) {
-    const middle = (low + high) >>> 1;
-    if (tables[middle]!.maxPosition < position) low = middle + 1;
-    else high = middle;
-  }
-  return low;
+  return firstNotBefore(tables.length, (at) => tables[at]!.maxPosition < position);
 }
 
 export type Span = Pick<TableMeta, "minPosition" | "maxPosition">;

@@ -1,4 +1,6 @@
 /** The bytes of a table's file, for a copy or a scrub. Each block and section that a read touches is verified, so no damage is copied. */
+
+import { firstNotBefore } from "../../base/binary-search.ts";
 import { CHECKSUM_BYTES, checksumMatches } from "../../base/bytes/checksum.ts";
 import type { File } from "../../base/disk/file-system.ts";
 import { CorruptionError } from "../../base/errors.ts";
@@ -54,13 +56,7 @@ export class VerifiedTableBytes {
   /** Returns the block that holds the byte at `offset`; after the last block, their count. */
   #blockAt(offset: number): number {
     const index = this.#loadedIndex();
-    let low = 0;
-    for (let high = index.storedBlockCount; low < high; ) {
-      const middle = (low + high) >>> 1;
-      if (index.offsetOf(middle + 1) <= offset) low = middle + 1;
-      else high = middle;
-    }
-    return low;
+    return firstNotBefore(index.storedBlockCount, (block) => index.offsetOf(block + 1) <= offset);
   }
 
   #verify(into: Uint8Array, start: number): void {

@@ -3,6 +3,8 @@
  *
  * Hot: tableAt.
  */
+
+import { lowerBound } from "../../base/binary-search.ts";
 import { cached, joined, piecesOf } from "../manifest/level-pieces.ts";
 import { type TableMeta, totalBytes } from "../manifest/version-edit.ts";
 import type { TableProperties } from "../table/table-format.ts";
@@ -64,21 +66,10 @@ export class OpenLevel {
 
   /** Returns the table that spans a position. REQUIRES: the tables are in position order, and do not overlap. */
   tableAt(position: number): TableReader | undefined {
-    const pieceAt = firstFrom(this.#maxPositions, position);
+    const pieceAt = lowerBound(this.#maxPositions, this.#maxPositions.length, position);
     if (pieceAt === this.#pieces.length) return undefined;
     const piece = this.#pieces[pieceAt]!;
-    const at = firstFrom(piece.maxPositions, position);
+    const at = lowerBound(piece.maxPositions, piece.maxPositions.length, position);
     return piece.minPositions[at]! > position ? undefined : piece.readers[at];
   }
 }
-
-const firstFrom = (positions: Float64Array, position: number): number => {
-  let low = 0;
-  let high = positions.length;
-  while (low < high) {
-    const middle = (low + high) >>> 1;
-    if (positions[middle]! < position) low = middle + 1;
-    else high = middle;
-  }
-  return low;
-};

@@ -6,7 +6,7 @@
  * The server only passes bytes on, as fast as the receiver takes them. If the server is killed, the child fails at its next write,
  * and the next start removes the snapshot.
  */
-import type { Clock } from "../../base/clock.ts";
+import { type Clock, sleep } from "../../base/clock.ts";
 import type { FileSystem } from "../../base/disk/file-system.ts";
 import { removeTree, tryLink } from "../../base/disk/scratch-files.ts";
 import { CorruptionError, DiskError } from "../../base/errors.ts";
@@ -55,7 +55,7 @@ export async function waitWhileWanted(
   const endMs = clock.monotonicMs() + limitMs;
   for (checkWanted(receiver); !isDone(); checkWanted(receiver)) {
     if (clock.monotonicMs() > endMs) return false;
-    await new Promise<void>((resolve) => clock.after(POLL_MS, resolve));
+    await sleep(clock, POLL_MS);
   }
   return true;
 }

@@ -12,6 +12,7 @@
  */
 
 import { assert } from "../../base/assert.ts";
+import { sleep } from "../../base/clock.ts";
 import type { File } from "../../base/disk/file-system.ts";
 import { StoreFault } from "../../base/errors.ts";
 import { NAN_FORMAT, SERIES_FORMAT } from "../../base/record/formats.ts";
@@ -183,7 +184,7 @@ class RdbLoad {
     const deadlineMs = server.clock.monotonicMs() + PATIENCE_MS;
     while (housekeeping.refusal !== undefined) {
       if (server.clock.monotonicMs() >= deadlineMs) throw new Refusal(housekeeping.refusal);
-      await new Promise<void>((resolve) => server.clock.after(ROOM_POLL_MS, resolve));
+      await sleep(server.clock, ROOM_POLL_MS);
       this.#checkRole();
     }
   }

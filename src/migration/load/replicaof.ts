@@ -8,6 +8,7 @@
  * error stays so until REPLICAOF is repeated.
  */
 import { join } from "node:path";
+import { sleep } from "../../base/clock.ts";
 import type { FileSystem } from "../../base/disk/file-system.ts";
 import type { Logger } from "../../base/logger.ts";
 import type { Config } from "../../config/config.ts";
@@ -138,7 +139,7 @@ export class Replicaof implements Following {
       if (appliedOffset >= receivedOffset || run.follower.isAtRest) return true;
       if (state === "stopped") return run.target.isKeepingKeys;
       if (clock.monotonicMs() >= endMs) return false;
-      await new Promise<void>((resolve) => clock.after(DRAIN_POLL_MS, resolve));
+      await sleep(clock, DRAIN_POLL_MS);
     }
   }
 

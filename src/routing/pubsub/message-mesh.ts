@@ -13,7 +13,7 @@
  * All state belongs to a link. When the link ends, the source forgets the wishes; the listener repeats them on the next one.
  */
 
-import type { Clock } from "../../base/clock.ts";
+import { type Clock, sleep } from "../../base/clock.ts";
 import { countWork } from "../../base/progress.ts";
 import { type SlotHash, slotOfName } from "../../base/slots/slot.ts";
 import type { Topology } from "../../cluster/topology.ts";
@@ -97,7 +97,7 @@ export class MessageMesh
   async joined(): Promise<void> {
     const endMs = this.clock.monotonicMs() + JOIN_MS_MAX;
     while (!this.#hasJoined && this.clock.monotonicMs() < endMs)
-      await new Promise<void>((resolve) => this.clock.after(JOIN_POLL_MS, resolve));
+      await sleep(this.clock, JOIN_POLL_MS);
   }
 
   get #hasJoined(): boolean {

@@ -17,7 +17,7 @@
  * A large value that changes during each attempt to copy it is read at the writer, too.
  */
 
-import type { Clock } from "../../base/clock.ts";
+import { type Clock, sleep } from "../../base/clock.ts";
 import type { TopologySet } from "../../cluster/topology.ts";
 import type { Config } from "../../config/config.ts";
 import type { ReadMode, Route } from "../../execution/router.ts";
@@ -205,7 +205,7 @@ export class ReplicaReads {
     if (nowMs - sinceMs < this.#config.get("cluster-quorum-timeout")) {
       const wait = (): Promise<void> => {
         routing.heldSinceMs = sinceMs;
-        return new Promise((resolve) => this.#clock.after(RETRY_MS, resolve));
+        return sleep(this.#clock, RETRY_MS);
       };
       return { kind: "wait", wait };
     }

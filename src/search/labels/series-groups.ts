@@ -5,6 +5,7 @@
  * group: a row whose values are the numbers of a bucket (Bucket.save).
  */
 
+import { firstNotBefore } from "../../base/binary-search.ts";
 import type { Aggregation } from "../../base/record/series-shape.ts";
 import type { Steps } from "../../store/jobs/job.ts";
 import { Bucket } from "../../store/types/series/bucket.ts";
@@ -28,17 +29,6 @@ export interface GroupSources {
 /** With the room that an array keeps to grow. */
 const NUMBER_BYTES = 12;
 const CHUNK_TIMES_MAX = 128;
-
-/** Returns the first index below `end` for which `isBefore` is false, or `end`. */
-function firstNotBefore(end: number, isBefore: (index: number) => boolean): number {
-  let low = 0;
-  for (let high = end; low < high; ) {
-    const middle = (low + high) >>> 1;
-    if (isBefore(middle)) low = middle + 1;
-    else high = middle;
-  }
-  return low;
-}
 
 /** Keeps its times in order, in short arrays. A map of objects would take four times the memory, and grow in long steps. */
 class Group implements GroupSources {

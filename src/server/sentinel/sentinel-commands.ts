@@ -2,12 +2,14 @@
  * SENTINEL and its subcommands. An instance has those fields of Redis that apply to a node, in Redis's order: some clients read
  * the first five by position. All values are strings.
  */
+
+import { addressOf } from "../../base/text/typed-words.ts";
 import { UNCONFIRMED } from "../../execution/access/users.ts";
 import { COMMANDS } from "../../execution/table/command-table.ts";
 import type { ReplyWriter } from "../../resp/reply-writer.ts";
 import { replyHelpLines } from "./connection-commands.ts";
 import type { SentinelCommand, SentinelCommands, SentinelContext } from "./sentinel-client.ts";
-import { addressName, type MonitoredSet, type SentinelInstance } from "./sentinel-view.ts";
+import type { MonitoredSet, SentinelInstance } from "./sentinel-view.ts";
 
 const NO_SUCH_MASTER = "ERR No such master with that name";
 const NO_RIGHT =
@@ -73,7 +75,7 @@ function masterFields(set: MonitoredSet): Fields {
 
 function replicaFields({ master, replicas }: MonitoredSet): Fields[] {
   return replicas.map((replica) => ({
-    ...firstFields(addressName(replica), "slave", replica),
+    ...firstFields(addressOf(replica), "slave", replica),
     "role-reported": "slave",
     "master-link-status": replica.isDown || replica.isLearner || master.isDown ? "err" : "ok",
     "master-host": master.host,

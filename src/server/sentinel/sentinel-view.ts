@@ -8,6 +8,7 @@
  * decides nothing. A client that follows an outdated one reaches a node that forwards its commands, or no node.
  */
 import type { Clock } from "../../base/clock.ts";
+import { addressOf } from "../../base/text/typed-words.ts";
 import type { CurrentTopology } from "../../cluster/current-topology.ts";
 import { type Audience, hostFor, portFor } from "../../cluster/endpoint.ts";
 import { nodesOf, type TopologyNode, type TopologySet } from "../../cluster/topology.ts";
@@ -137,11 +138,6 @@ export class SentinelView {
   }
 }
 
-/** The name of a replica. */
-export function addressName({ host, port }: SentinelInstance): string {
-  return host.includes(":") ? `[${host}]:${port}` : `${host}:${port}`;
-}
-
 function placeOf({ host, port }: SentinelInstance): string {
   return `${host} ${port}`;
 }
@@ -155,7 +151,7 @@ function describeMaster({ name, master }: MonitoredSet): string {
 
 function describeReplicas({ name, master, replicas }: MonitoredSet): Described {
   const describe = (each: SentinelInstance) =>
-    `slave ${addressName(each)} ${placeOf(each)} @ ${name} ${placeOf(master)}`;
+    `slave ${addressOf(each)} ${placeOf(each)} @ ${name} ${placeOf(master)}`;
   return new Map(replicas.map((each) => [describe(each), each.isDown]));
 }
 

@@ -10,6 +10,7 @@ import { hasPeerEnded } from "../../base/net/socket-end.ts";
 import { unacknowledgedBytes } from "../../base/net/socket-queues.ts";
 import type { StreamSocket } from "../../base/net/stream-socket.ts";
 import { WorkGroup } from "../../base/scheduler.ts";
+import { addressOf } from "../../base/text/typed-words.ts";
 import { NO_USER, type User } from "../../execution/access/user.ts";
 import type { ServerContext } from "../../execution/handler.ts";
 import { ReplyBudget } from "../../execution/reply-memory.ts";
@@ -304,5 +305,5 @@ export class Session extends SessionCore {
 /** Formats an address as Redis does. A Unix socket has no addresses: its path stands for both ends. */
 function endOf({ config }: ServerContext, host: string | undefined, port: number): string {
   if (host === undefined) return `${config.get("unixsocket")}:0`;
-  return host.includes(":") ? `[${host}]:${port}` : `${host}:${port}`;
+  return addressOf({ host, port });
 }

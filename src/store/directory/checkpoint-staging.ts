@@ -20,7 +20,7 @@
  */
 
 import { z } from "zod";
-import { xxh64 } from "../../base/bytes/checksum.ts";
+import { checksumText } from "../../base/bytes/checksum.ts";
 import type { File, FileSystem } from "../../base/disk/file-system.ts";
 import { measureFolder, readSmallFile, writeSmallFile } from "../../base/disk/whole-files.ts";
 import { CorruptionError, DiskFullError } from "../../base/errors.ts";
@@ -305,7 +305,11 @@ export class CheckpointStaging {
 }
 
 function switchTo(fileSystem: FileSystem, directory: string, files: readonly string[]): void {
-  const text = JSON.stringify({ format: FORMAT, files, checksum: checksumOf(files) });
+  const text = JSON.stringify({
+    format: FORMAT,
+    files,
+    checksum: checksumText(JSON.stringify(files)),
+  });
   const path = `${directory}/${INSTALLATION}`;
   const file = fileSystem.open(`${path}.new`, "create");
   try {
@@ -376,16 +380,10 @@ function readMarker(fileSystem: FileSystem, path: string, isDrop: boolean): read
   if (isDrop && bytes.length === 0) return [];
   try {
     const { files, checksum } = schema.parse(JSON.parse(bytes.toString("utf8")));
-    if (checksumOf(files) !== checksum) throw new Error("wrong checksum");
+    if (checksumText(JSON.stringify(files)) !== checksum) throw new Error("wrong checksum");
     return files;
   } catch (cause) {
     const message = "the list of a checkpoint's files cannot be read";
     throw new CorruptionError(message, { path, offset: 0, cause });
   }
-}
-
-function checksumOf(files: readonly string[]): string {
-  return xxh64(Buffer.from(JSON.stringify(files)))
-    .toString(16)
-    .padStart(16, "0");
 }

@@ -12,7 +12,7 @@
  * take a further field for damage. It takes this for another cluster's id, and writes the file again.
  */
 import { z } from "zod";
-import { xxh64 } from "../../base/bytes/checksum.ts";
+import { checksumText } from "../../base/bytes/checksum.ts";
 import type { FileSystem } from "../../base/disk/file-system.ts";
 import { readSmallFile, replaceSmallFile } from "../../base/disk/whole-files.ts";
 import { CorruptionError } from "../../base/errors.ts";
@@ -63,7 +63,7 @@ export function readUsersFile(fileSystem: FileSystem, directory: string): Stored
   const bytes = readSmallFile(fileSystem, path, FILE_BYTES_MAX);
   try {
     const { clusterId: origin, users, checksum } = schema.parse(JSON.parse(bytes.toString("utf8")));
-    if (checksum === checksumOf(origin, users)) {
+    if (checksum === checksumText(JSON.stringify([origin, users]))) {
       const [clusterId = "", version] = origin.split("/");
       const lines = new Map(users);
       return { clusterId, version: version === undefined ? undefined : Number(version), lines };
@@ -83,12 +83,7 @@ export function writeUsersFile(
   const path = `${directory}/${USERS_FILE}`;
   const users = [...lines];
   const origin = version === undefined ? clusterId : `${clusterId}/${version}`;
-  const checksum = checksumOf(origin, users);
+  const checksum = checksumText(JSON.stringify([origin, users]));
   const text = JSON.stringify({ format: FORMAT, clusterId: origin, users, checksum });
   replaceSmallFile(fileSystem, path, `${text}\n`);
-}
-
-function checksumOf(clusterId: string, users: readonly (readonly string[])[]): string {
-  const text = JSON.stringify([clusterId, users]);
-  return xxh64(Buffer.from(text)).toString(16).padStart(16, "0");
 }

@@ -9,6 +9,7 @@
  * A pattern drops most other keys where they are stored, before they are merged, looked up or copied. The rest count as keys of the page.
  */
 
+import { lowerBound } from "../../base/binary-search.ts";
 import { countWork } from "../../base/progress.ts";
 import type { HashSeed } from "../../base/record/order-hash.ts";
 import {
@@ -667,16 +668,4 @@ function headsOf(unflushed: readonly Resident[], chain: number): number[] {
 
 function isSameList(one: readonly number[], other: readonly number[]): boolean {
   return one.length === other.length && one.every((value, index) => value === other[index]);
-}
-
-/** Index of the first of the `count` ascending values that is at least `value`. */
-function lowerBound(values: Float64Array, count: number, value: number): number {
-  let low = 0;
-  let high = count;
-  while (low < high) {
-    const middle = (low + high) >>> 1;
-    if (values[middle]! < value) low = middle + 1;
-    else high = middle;
-  }
-  return low;
 }

@@ -14,7 +14,7 @@
  * A deletion that the manifest has hides all lower sequences, also those of later writes. So the new frame has such deletions at
  * their old sequences. Tombstones of the key "", which the next deletion covers, use up the sequences in between.
  */
-import { xxh64 } from "../../base/bytes/checksum.ts";
+import { checksumText } from "../../base/bytes/checksum.ts";
 import type { FileSystem } from "../../base/disk/file-system.ts";
 import { orderHash } from "../../base/record/order-hash.ts";
 import {
@@ -42,7 +42,7 @@ export function cutLog(plan: CutPlan): void {
   for (const name of [cut.name, ...laterNames]) {
     const { arena, size } = readSegmentFile(fileSystem, wal, name, newViews);
     const bytes = arena.bytes.subarray(0, size);
-    const checksum = xxh64(bytes).toString(16).padStart(16, "0");
+    const checksum = checksumText(bytes);
     replaceFile(fileSystem, kept, `${name}.${checksum}`, [bytes]);
   }
   removeLogMarks(fileSystem, wal);

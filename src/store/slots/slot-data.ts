@@ -14,7 +14,7 @@
  */
 
 import { assert } from "../../base/assert.ts";
-import type { Clock } from "../../base/clock.ts";
+import { type Clock, sleep } from "../../base/clock.ts";
 import { groupOffsetAt } from "../../base/record/part-groups.ts";
 import {
   expiryAt,
@@ -209,7 +209,7 @@ export class SlotData {
       const mayOpen = waitedMs < OPENING_MS_MAX && coming.some((id) => moves.importing(id));
       if (!moves.awaitsDecision && !mayOpen) return;
       if (waitedMs >= DECISION_MS_MAX) throw UNDECIDED;
-      const later = new Promise<void>((resolve) => clock.after(LOOK_MS, resolve));
+      const later = sleep(clock, LOOK_MS);
       await Promise.race([moves.changed(), later]);
     }
   }

@@ -10,6 +10,7 @@
  * Victims go by logged deletions of the writer. A replica only frees their space.
  */
 
+import { sleep } from "../../base/clock.ts";
 import type { EvictionPolicy } from "../../base/eviction-policy.ts";
 import { releasePages } from "../../base/memory/memory-pages.ts";
 import { firstSlotOf, spaceOfSlot } from "../../base/slots/database.ts";
@@ -338,6 +339,6 @@ export class Eviction {
   }
 
   #pause(): Promise<void> {
-    return new Promise((resolve) => this.#parts.options.clock.after(POLL_MS, resolve));
+    return sleep(this.#parts.options.clock, POLL_MS);
   }
 }

@@ -6,6 +6,7 @@ import type { TLSOptions } from "bun";
 import { AssertionError } from "../../base/assert.ts";
 import type { Clock } from "../../base/clock.ts";
 import { DialedSocket, isSocketPath } from "../../base/net/dialed-socket.ts";
+import { addressOf } from "../../base/text/typed-words.ts";
 import { ReplySplitter } from "../../resp/reply-splitter.ts";
 import { encodeCommand, type Words } from "../../resp/request-encoder.ts";
 import { EXIT_FAILED, EXIT_NOT_DONE, PASSWORD_HINT, ToolError } from "../tool-error.ts";
@@ -72,7 +73,7 @@ function invalidatedKeys(push: Buffer): readonly string[] | undefined {
 
 export function formatAddress({ host, port }: ServerAddress): string {
   if (isSocketPath(host)) return host;
-  return host.includes(":") ? `[${host}]:${port}` : `${host}:${port}`;
+  return addressOf({ host, port });
 }
 
 /** Connects to the first server that answers. Throws ToolError, the first one's, when none does. */

@@ -3,6 +3,7 @@
  * headline, a line each time, for logs.
  */
 
+import { sleep } from "../../base/clock.ts";
 import { slotsPhrase } from "../../base/slots/slot-moves.ts";
 import { bytesText, countText } from "../../base/text/figures.ts";
 import type { ToolEnvironment } from "../environment.ts";
@@ -103,7 +104,7 @@ export async function watchCluster(
       const text = await describe(clock.monotonicMs());
       draw(text, style, environment);
       if (taken === count) break;
-      const pause = new Promise<void>((resolve) => clock.after(intervalMs, resolve));
+      const pause = sleep(clock, intervalMs);
       await Promise.race([pause, ended.promise]);
     }
   } finally {

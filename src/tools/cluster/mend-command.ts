@@ -5,6 +5,7 @@
  * run that is interrupted, or two at once, endanger no write. Each step is planned again from the cluster as it is then.
  */
 import type { Command } from "commander";
+import { sleep } from "../../base/clock.ts";
 import type { ReportedLayout, ReportedPlace } from "../../base/slots/layout-report.ts";
 import { bytesText } from "../../base/text/figures.ts";
 import type { Words } from "../../resp/request-encoder.ts";
@@ -211,7 +212,7 @@ class MendRun {
             exitCode: EXIT_FAILED,
           });
         if (json !== true) line.show(doneBytes, totalBytes, () => text);
-        await new Promise<void>((resolve) => clock.after(POLL_MS, resolve));
+        await sleep(clock, POLL_MS);
       }
     } finally {
       line.clear();
@@ -267,7 +268,7 @@ class MendRun {
       const problem = reply === undefined ? "it does not answer" : errorOf(reply);
       const mayPass = reply === undefined || /^(TRYAGAIN|LOADING)/.test(problem ?? "");
       if (!mayPass || this.#isInterrupted || clock.monotonicMs() > endMs) return problem;
-      await new Promise<void>((resolve) => clock.after(POLL_MS, resolve));
+      await sleep(clock, POLL_MS);
     }
   }
 

@@ -9,6 +9,7 @@
  * What is on the move already is in no plan: where it does what is asked for, it is followed with the rest.
  */
 
+import { sleep } from "../../base/clock.ts";
 import {
   countOf,
   isUndecided,
@@ -313,6 +314,6 @@ class Follow {
   }
 
   #pause(): Promise<void> {
-    return new Promise((resolve) => this.#environment.clock.after(POLL_MS, resolve));
+    return sleep(this.#environment.clock, POLL_MS);
   }
 }

@@ -1,5 +1,5 @@
 /** What `cluster failover`, `cluster stop` and `cluster forget` do. */
-import type { Clock } from "../../base/clock.ts";
+import { type Clock, sleep } from "../../base/clock.ts";
 import { infoFields } from "../client/reply-value.ts";
 import { errorOf } from "../client/resp-client.ts";
 import type { ToolEnvironment } from "../environment.ts";
@@ -56,7 +56,7 @@ export async function failOver(
 }
 
 function pause(clock: Clock): Promise<void> {
-  return new Promise((resolve) => clock.after(POLL_MS, resolve));
+  return sleep(clock, POLL_MS);
 }
 
 async function isWriter(

@@ -7,6 +7,7 @@
 import { isIP, isIPv6 } from "node:net";
 import { join } from "node:path";
 import type { LocalSystem } from "../../base/process/local-system.ts";
+import { shellWord } from "../../base/text/typed-words.ts";
 import { Config } from "../../config/config.ts";
 import { ToolError } from "../tool-error.ts";
 import { dkvConf, PLACES, PORTS, type SetupPlan, secretsConf, zooCfg } from "./machine-files.ts";
@@ -115,10 +116,6 @@ function makeCertificate(system: LocalSystem, stem: string, options: readonly st
     });
 }
 
-function quoteForShell(word: string): string {
-  return /^[\w./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
-}
-
 /** Returns the ports and the next steps, as text. */
 export function stepsAfterInit(plan: SetupPlan, command: string): string {
   const { out, hosts, tls, zookeeper } = plan;
@@ -140,7 +137,7 @@ Install dkv.deb on each machine, copy its folder there, and run:
 ${hosts.map((host) => `  on ${host}: sudo dkv cluster install ${host}`).join("\n")}
 
 Then:
-  export DKV_CLI_AUTH=$(cat ${quoteForShell(join(out, "password"))})
-  ${command} cluster status -h ${hosts.join(",")}${tls ? ` --tls --cacert ${quoteForShell(join(out, "ca.pem"))}` : ""}
+  export DKV_CLI_AUTH=$(cat ${shellWord(join(out, "password"))})
+  ${command} cluster status -h ${hosts.join(",")}${tls ? ` --tls --cacert ${shellWord(join(out, "ca.pem"))}` : ""}
 ${notes.map((note) => `\n${note}\n`).join("")}`;
 }

@@ -3,6 +3,7 @@
  * request. Their heads are spelled as in Redis, since tools search for them.
  */
 
+import { sleep } from "../../../base/clock.ts";
 import type { Audience } from "../../../cluster/endpoint.ts";
 import { audienceOf } from "../../../execution/cluster-context.ts";
 import type { CommandContext, Handlers, ServerContext } from "../../../execution/handler.ts";
@@ -77,7 +78,7 @@ function catchUp({ server: { cluster, clock }, store, client }: CommandContext):
   store.prepare(async () => {
     const endMs = clock.monotonicMs() + CATCH_UP_MS_MAX;
     while (replication.status().commitIndex < lastIndex && clock.monotonicMs() < endMs)
-      await new Promise<void>((resolve) => clock.after(CATCH_UP_POLL_MS, resolve));
+      await sleep(clock, CATCH_UP_POLL_MS);
   }, "info");
 }
 
