@@ -20,7 +20,6 @@ export interface NetworkHost {
 
 export interface NetworkOptions extends ConnectionLimits {
   readonly connectMicros: number;
-  /** Of every link that setLink() has not been told about. */
   readonly link: LinkOptions;
 }
 
@@ -50,7 +49,6 @@ export class Network implements ConnectionContext {
   /** Machines without power. */
   readonly #off = new Set<string>();
   readonly #links = new Map<string, Link>();
-  readonly #linkOptions = new Map<string, LinkOptions>();
   readonly #stalled = new Set<Connection>();
   postCount = 0;
   connectionCount = 0;
@@ -125,16 +123,11 @@ export class Network implements ConnectionContext {
     const name = `${from}→${to}`;
     let link = this.#links.get(name);
     if (link === undefined) {
-      const options = this.#linkOptions.get(name) ?? this.limits.link;
+      const options = this.limits.link;
       link = new Link(from, to, options, this.#random.fork(name));
       this.#links.set(name, link);
     }
     return link;
-  }
-
-  /** Before the first message: this way has properties of its own. */
-  setLink(from: string, to: string, options: LinkOptions): void {
-    this.#linkOptions.set(`${from}→${to}`, options);
   }
 
   /** Nothing gets from any of `from` to any of `to` until the returned function is called. */

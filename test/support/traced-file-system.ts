@@ -111,7 +111,11 @@ export class TracedFileSystem<Stamp> implements FileSystem {
     this.#held.splice(which, 1)[0]?.();
   }
 
-  record(change: Change): void {
+  /** A subclass may refuse a write here, or tear it. */
+  beforeWrite(_path: string, _growth: number, _writeHalf: () => void): void {}
+
+  /** Called before a change takes effect. A change of an open file comes with its path. */
+  record(change: Change, _path?: string): void {
     this.changeCount++;
     if (this.#sink === undefined) this.trace.push({ change, stamp: this.#stamp() });
     else this.#sink(change);
@@ -144,7 +148,7 @@ export class TracedFileSystem<Stamp> implements FileSystem {
       this.record({ kind: "create", path, file: node.id });
       this.#files.set(path, node);
     } else if (mode === "create") {
-      this.record({ kind: "truncate", file: node.id, length: 0 });
+      this.record({ kind: "truncate", file: node.id, length: 0 }, path);
       node.bytes = NO_BYTES;
       node.length = 0;
       node.isShared = true;
@@ -231,23 +235,33 @@ export class TracedFile implements File {
 
   write(bytes: Uint8Array, position: number): void {
     this.#requireOpen();
+    const growth = position + bytes.length - this.#node.length;
+    const writeHalf = () => this.#put(bytes.subarray(0, bytes.length >>> 1), position);
+    this.#fileSystem.beforeWrite(this.path, growth, writeHalf);
     const copy = new Uint8Array(bytes);
-    this.#fileSystem.record({ kind: "write", file: this.#node.id, position, bytes: copy });
+    this.#fileSystem.record(
+      { kind: "write", file: this.#node.id, position, bytes: copy },
+      this.path,
+    );
+    this.#put(copy, position);
+  }
+
+  #put(bytes: Uint8Array, position: number): void {
     growTo(this.#node, position + bytes.length);
-    this.#node.bytes.set(copy, position);
+    this.#node.bytes.set(bytes, position);
   }
 
   sync(): void {
     this.#requireOpen();
     const before = this.#fileSystem.changeCount;
-    this.#fileSystem.record({ kind: "sync", file: this.#node.id, before });
+    this.#fileSystem.record({ kind: "sync", file: this.#node.id, before }, this.path);
   }
 
   syncAsync(): Promise<void> {
     this.#requireOpen();
     const before = this.#fileSystem.changeCount;
     return this.#fileSystem.later(() =>
-      this.#fileSystem.record({ kind: "sync", file: this.#node.id, before }),
+      this.#fileSystem.record({ kind: "sync", file: this.#node.id, before }, this.path),
     );
   }
 
@@ -258,7 +272,7 @@ export class TracedFile implements File {
 
   truncate(length: number): void {
     this.#requireOpen();
-    this.#fileSystem.record({ kind: "truncate", file: this.#node.id, length });
+    this.#fileSystem.record({ kind: "truncate", file: this.#node.id, length }, this.path);
     growTo(this.#node, length);
     this.#node.bytes.fill(0, length, this.#node.length);
     this.#node.length = length;
