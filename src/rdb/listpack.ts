@@ -13,7 +13,7 @@
  * Integers are signed and little-endian, but for those of 13 bits and lengths of 12.
  */
 import { assert } from "../base/assert.ts";
-import { copyFewBytes } from "../base/bytes/bytes.ts";
+import { copyFewBytes, putWord } from "../base/bytes/bytes.ts";
 import { exactInteger } from "../base/text/integer.ts";
 import { BAD_FORMAT, ByteReader, textOf } from "./byte-reader.ts";
 
@@ -24,6 +24,7 @@ const END = 0xff;
 const OVERHEAD_BYTES_MAX = 16;
 const BUFFER_BYTES = 1024;
 const NO_BYTES = Buffer.alloc(0);
+const INT32_END = 2 ** 31;
 const INTEGER_BYTES = [2, 3, 4, 8];
 
 /** How many bytes tell the length of an element. Redis takes one more for 16383, and for 2097151 … */
@@ -103,8 +104,8 @@ export class ListpackWriter {
     let size = this.#length - start;
     const bytes = lengthBytes(size);
     for (let i = bytes - 1; i >= 0; i--) {
-      this.#bytes[this.#length + i] = (size % 128) | (i > 0 ? 0x80 : 0);
-      size = Math.floor(size / 128);
+      this.#bytes[this.#length + i] = (size & 0x7f) | (i > 0 ? 0x80 : 0);
+      size >>>= 7;
     }
     this.#length += bytes;
     this.count++;
@@ -137,13 +138,14 @@ export class ListpackWriter {
       const bits = Number(value) & 0x1fff;
       this.#byte(0xc0 | (bits >>> 8));
       this.#byte(bits & 0xff);
+    } else if (value >= -INT32_END && value < INT32_END) {
+      const bytes = signedBytes(Number(value));
+      this.#byte(0xf1 + bytes - 2);
+      putWord(this.#bytes, this.#length, Number(value));
+      this.#length += bytes;
     } else {
-      const kind = INTEGER_BYTES.findIndex((bytes) => fits(value, bytes));
-      this.#byte(0xf1 + kind);
-      this.#length =
-        kind === 3
-          ? this.#bytes.writeBigInt64LE(BigInt(value), this.#length)
-          : this.#bytes.writeIntLE(Number(value), this.#length, INTEGER_BYTES[kind]!);
+      this.#byte(0xf4);
+      this.#length = this.#bytes.writeBigInt64LE(BigInt(value), this.#length);
     }
   }
 
@@ -164,6 +166,10 @@ export class ListpackWriter {
     return bytes;
   }
 }
+
+/** Returns the bytes that an integer of 32 bits needs, with its sign. */
+export const signedBytes = (value: number): number =>
+  (40 - Math.clz32(value ^ (value >> 31))) >>> 3;
 
 /** Whether a signed integer of `bytes` can be `value`. */
 export const fits = (value: number | bigint, bytes: number): boolean => {

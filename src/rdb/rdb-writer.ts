@@ -3,23 +3,24 @@
  * hashes and sets that Redis keeps as hash tables.
  */
 
-import { copyFewBytes } from "../base/bytes/bytes.ts";
+import { copyFewBytes, putWord } from "../base/bytes/bytes.ts";
 import { OUT_OF_MEMORY } from "../base/reply-errors.ts";
 import { formatDouble } from "../base/text/double.ts";
 import { integerAt } from "../base/text/integer.ts";
 import { textOf } from "./byte-reader.ts";
 import { type Crc64, checksumBytes, crc64 } from "./crc64.ts";
 import { writeIntset } from "./intset.ts";
-import { fits, ListpackWriter } from "./listpack.ts";
+import { ListpackWriter, signedBytes } from "./listpack.ts";
 import { ListPart, RDB_VERSION, RdbType, StringKind, VERSION_BYTES } from "./rdb-reader.ts";
 
 /** Longer texts are no integers that a string can stand for. */
 const INTEGER_TEXT_BYTES_MAX = 11;
-const INTEGER_BYTES = [1, 2, 4];
 /** A part of a list, as `list-max-listpack-size -2` has it: an element is taken for 8 bytes longer. */
 const LIST_PART_BYTES_MAX = 8192;
 const LIST_ELEMENT_OVERHEAD = 8;
-const BUFFER_BYTES = 256;
+const BUFFER_BYTES = 512;
+/** A shorter buffer grows faster, since an allocation costs more than its bytes. */
+const SHORT_BYTES = 8192;
 const CHECKSUM_BYTES = 8;
 const LENGTH_BYTES_MAX = 9;
 
@@ -79,7 +80,7 @@ export class RdbWriter {
     const needed = this.#length + count;
     if (needed <= this.#buffer.length) return;
     if (needed > this.#bytesMax) throw OUT_OF_MEMORY;
-    const larger = Buffer.allocUnsafeSlow(2 * needed);
+    const larger = Buffer.allocUnsafeSlow((needed < SHORT_BYTES ? 4 : 2) * needed);
     this.#buffer.copy(larger, 0, 0, this.#length);
     this.#buffer = larger;
   }
@@ -135,11 +136,11 @@ export class RdbWriter {
   #integer(text: Uint8Array, from: number, to: number): boolean {
     if (to - from > INTEGER_TEXT_BYTES_MAX) return false;
     const value = integerAt(text, from, to);
-    if (Number.isNaN(value)) return false;
-    const kind = INTEGER_BYTES.findIndex((bytes) => fits(value, bytes));
-    if (kind < 0) return false;
-    this.byte(0xc0 | (StringKind.INTEGER_8 + kind));
-    this.#length = this.#buffer.writeIntLE(value, this.#length, INTEGER_BYTES[kind]!);
+    if ((value | 0) !== value) return false;
+    const kind = Math.min(2, signedBytes(value) - 1);
+    this.#buffer[this.#length] = 0xc0 | (StringKind.INTEGER_8 + kind);
+    putWord(this.#buffer, this.#length + 1, value);
+    this.#length += 1 + (1 << kind);
     return true;
   }
 

@@ -8,6 +8,12 @@ import { ID_BYTES, MS, SEQUENCE, StreamId } from "../../store/types/streams/keys
 const SAME_FIELDS = 2;
 export const ID_PARTS = [MS, SEQUENCE];
 
+/** Returns the difference of one part of two IDs, modulo 2^64. */
+function distanceAt(at: number, { view: from }: StreamId, { view: to }: StreamId): number | bigint {
+  if (from.getInt32(at) === to.getInt32(at)) return to.getUint32(at + 4) - from.getUint32(at + 4);
+  return BigInt.asIntN(64, to.getBigUint64(at) - from.getBigUint64(at));
+}
+
 /** Packs entries into the listpack of one node after the other. */
 export class NodeWriter {
   readonly firstId = new StreamId();
@@ -37,10 +43,8 @@ export class NodeWriter {
     if (this.count++ === 0) this.#begin(id, bytes, fieldCount);
     const isSame = this.#hasSameFields(bytes, fieldCount);
     listpack.addInteger(isSame ? SAME_FIELDS : 0);
-    for (const at of ID_PARTS)
-      listpack.addInteger(
-        BigInt.asIntN(64, id.view.getBigUint64(at) - this.firstId.view.getBigUint64(at)),
-      );
+    listpack.addInteger(distanceAt(MS, this.firstId, id));
+    listpack.addInteger(distanceAt(SEQUENCE, this.firstId, id));
     if (!isSame) listpack.addInteger(fieldCount);
     for (let at = 0; at < end; at += 4) {
       if (!isSame) listpack.add(bytes, bounds[at], bounds[at + 1]);
