@@ -19,9 +19,6 @@ export const areFew = ({
   byteLength,
 }: Pick<ElementQueue, "count" | "byteLength">): boolean => count <= 1024 && byteLength <= 64 * 1024;
 
-const nameOf = ({ bytes, from, to }: JobElement): string =>
-  (bytes as Buffer).toString("latin1", from, to);
-
 export class DistinctNames implements ElementSink {
   readonly #job: Job;
   readonly #merge: ScoreMerge | undefined;
@@ -94,19 +91,21 @@ export class DistinctNames implements ElementSink {
   }
 
   #drainFew(sink: ElementSink, merge: ScoreMerge): void {
-    const scores = new Map<string, number>();
-    const names: string[] = [];
+    const { seed } = this;
+    const distinct: JobElement[] = [];
+    // Open addressing, at most half full. A place holds an index of `distinct` plus 1.
+    const places = new Uint16Array(2 << (32 - Math.clz32(this.#few.count)));
+    const mask = places.length - 1;
     this.#few.visit((element) => {
-      const name = nameOf(element);
-      const before = scores.get(name);
-      scores.set(name, before === undefined ? element.score : merge(before, element.score));
-      names.push(name);
+      let at = orderHash(element.bytes, element.from, element.to, seed, ~seed) & mask;
+      for (; places[at] !== 0; at = (at + 1) & mask) {
+        const known = distinct[places[at]! - 1]!;
+        if (known.compareNames(element) !== 0) continue;
+        known.score = merge(known.score, element.score);
+        return;
+      }
+      places[at] = distinct.push(element.clone());
     });
-    let index = 0;
-    this.#few.visit((element) => {
-      const name = names[index++]!;
-      element.score = scores.get(name) ?? 0;
-      if (scores.delete(name)) sink.add(element);
-    });
+    for (const element of distinct) sink.add(element);
   }
 }
