@@ -217,16 +217,19 @@ export function logNamesFrom(line: LineRef, index: number, folder: LogFolder | "
 export function parseLogName(name: string): LogEntry | undefined {
   const found = LOG_NAME.exec(name);
   if (found === null) return undefined;
-  const last = found[4]!.replaceAll("/", "");
-  if (!areSafe([last, ...found.slice(5, 8)])) return undefined;
+  const last = Number(found[4]!.replaceAll("/", ""));
+  const first = Number(found[5]);
+  const firstMs = Number(found[6]);
+  const lastMs = Number(found[7]);
+  if (Math.max(last, first, firstMs, lastMs) >= Number.MAX_SAFE_INTEGER) return undefined;
   return {
     history: found[1]!,
     set: found[2]!,
     line: found[3]!,
-    last: Number(last),
-    first: Number(found[5]),
-    firstMs: Number(found[6]),
-    lastMs: Number(found[7]),
+    last,
+    first,
+    firstMs,
+    lastMs,
     previousLink: found[8]!,
     link: found[9]!,
     hasFlushes: found[10]!.includes("f"),

@@ -16,12 +16,12 @@ function slotSet(ranges: Ranges): Uint8Array {
 }
 
 export function rangesWhere(has: (slot: number) => boolean): SlotRange[] {
-  const ranges: { start: number; end: number }[] = [];
+  const ranges: SlotRange[] = [];
   for (let slot = 0; slot < SLOT_COUNT; slot++) {
     if (!has(slot)) continue;
-    const last = ranges.at(-1);
-    if (last?.end === slot - 1) last.end = slot;
-    else ranges.push({ start: slot, end: slot });
+    const start = slot;
+    while (++slot < SLOT_COUNT && has(slot));
+    ranges.push({ start, end: slot - 1 });
   }
   return ranges;
 }

@@ -57,7 +57,7 @@ function whyUnformed({ topology, shape }: OutageView): string {
 }
 
 function nameOf({ host, port, tlsPort }: TopologyNode): string {
-  return addressOf({ host, port: port || tlsPort });
+  return addressOf({ host, port: port || (tlsPort ?? 0) });
 }
 
 /** Logs each cause that two looks in a row have found, and again once a minute. A usual failover is over sooner. */

@@ -68,7 +68,7 @@ const versionEdit = z.strictObject({
   flushedSequence: sequence.optional(),
   /** Live keys of each slot as of flushedSequence. Of the first space alone if no other has keys, as format 1 requires. */
   counts: z
-    .array(z.int())
+    .custom<number[]>((list) => Array.isArray(list) && list.every(Number.isSafeInteger))
     .refine(({ length }) => length === SLOT_COUNT || length === STORED_SLOT_COUNT)
     .optional(),
   rangeDeletions: z.array(rangeDeletion).optional(),
