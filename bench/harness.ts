@@ -63,11 +63,13 @@ const repositoryRoot = join(import.meta.dir, "..");
 export function targetKind(template: string | undefined): ServerKind {
   if (template !== undefined)
     return { name: "target", version: template, commandLine: (o) => fillIn(template, o) };
-  return { ...checkoutKind("dkv", repositoryRoot), version: "this working tree" };
+  // The tests of the benchmarks judge no figures, so they take the program that starts fastest.
+  const program = process.env["DKV_TEST_COMPILED"] || process.env["DKV_TEST_PROGRAM"];
+  return { ...checkoutKind("dkv", repositoryRoot, program), version: "this working tree" };
 }
 
-/** dkv from the checkout in `root`, which has its packages installed. */
-export function checkoutKind(name: string, root: string): ServerKind {
+/** dkv from the checkout in `root`, which has its packages installed; or a `program` that was built there. */
+export function checkoutKind(name: string, root: string, program?: string): ServerKind {
   const entry = join(root, "src/main.ts");
   if (!existsSync(entry)) throw new SetupError(`${entry} does not exist; name a checkout of dkv`);
   const git = Bun.which("git")
@@ -77,7 +79,8 @@ export function checkoutKind(name: string, root: string): ServerKind {
     name,
     version: git?.success ? git.stdout.toString().trim() : "another checkout",
     commandLine: (o) => [
-      ...[process.execPath, entry, "--port", String(o.port), "--dir", o.directory],
+      ...(program ? [program] : [process.execPath, entry]),
+      ...["--port", String(o.port), "--dir", o.directory],
       ...["--bind", "127.0.0.1", "--appendfsync", o.fsync, "--maxmemory", o.maxmemory],
     ],
   };

@@ -8,7 +8,6 @@
  * no work of replication hides the cost. In the mode "replica" the entry node is the replica of a plain set, and answers GET
  * itself after a confirmation. Rounds alternate, and medians are reported.
  */
-import { join } from "node:path";
 import type { Zookeeper } from "../../test/support/zookeeper.ts";
 import { command, info } from "../client.ts";
 import {
@@ -21,7 +20,14 @@ import {
   sizeOf,
   words,
 } from "../command.ts";
-import { median, Progress, requireProgram, type ServerProcess, Workspace } from "../harness.ts";
+import {
+  checkoutKind,
+  median,
+  Progress,
+  requireProgram,
+  type ServerProcess,
+  Workspace,
+} from "../harness.ts";
 import { runRedisBenchmark } from "../load/redis-benchmark.ts";
 import { atMost, printBudgets, saveResults } from "../report.ts";
 import {
@@ -93,12 +99,9 @@ async function startPair(
   const flags =
     mode === "sharded" ? ["--cluster-redirect", "forward"] : ["--cluster-mode", "plain"];
   const start = async (): Promise<ServerProcess> => {
-    const kind = clusterNodeKind(address, flags, mode === "replica" ? 2 : 1);
-    const commandLine: typeof kind.commandLine = (launch) =>
-      tree === undefined
-        ? kind.commandLine(launch)
-        : kind.commandLine(launch).with(1, join(tree, "src/main.ts"));
-    return await workspace.start({ ...kind, commandLine }, { fsync: "everysec", maxmemory });
+    const single = tree === undefined ? undefined : checkoutKind("dkv", tree);
+    const kind = clusterNodeKind(address, flags, mode === "replica" ? 2 : 1, single);
+    return await workspace.start(kind, { fsync: "everysec", maxmemory });
   };
   const untilWritable = (node: ServerProcess) =>
     until("the node takes a write", async () => {
