@@ -30,10 +30,25 @@ export const ALONE = [
 
 /** These use no port and no real time, so they may wait for a core as long as it takes. */
 export const SIMULATED = [
+  "test/backup/archiver-crashes.long.ts",
+  "test/backup/cluster-plan.long.ts",
   "test/backup/rules.long.ts",
   "test/backup/simulation.long.ts",
+  "test/cluster/replication/abstract-cluster.long.ts",
+  "test/crash/crash-states.long.ts",
+  "test/crash/replica-states.long.ts",
+  "test/disks/replica-set.long.ts",
+  "test/disks/standalone.long.ts",
+  "test/fuzz/lsm-kill.fuzz.long.ts",
   "test/scale/hundred-sets.long.ts",
+  "test/sim/cluster/backup-scenario.long.ts",
   "test/sim/cluster/cluster-scenario.long.ts",
+  "test/sim/cluster/sick-disks.long.ts",
+  "test/sim/cluster/small-disks.long.ts",
+  "test/sim/cluster/zones.long.ts",
+  "test/store/directory/checkpoint.long.ts",
+  "test/store/log/replicated-patches.long.ts",
+  "test/store/log/replication.long.ts",
 ];
 
 /** As SIMULATED. These load copies of the source, which a compiled test would only interpret. */

@@ -39,8 +39,10 @@ const TIMEOUT = "--timeout=300000";
 
 /** Slow files start first, or one of them ends the run beside an idle core. A file without an entry counts as slow. */
 const TIMINGS = `--timings=${TIMINGS_FILE}`;
-/** Many tests wait for processes: three files at a time keep two cores busy. */
-const TOGETHER = [TIMEOUT, TIMINGS, "--parallel=3"];
+/** The quick files of one process share its modules, and so their compiled code. That saves a third of their CPU time. */
+const QUICK = [TIMEOUT, TIMINGS, "--parallel=4", "--no-isolate"];
+/** Many tests wait for processes. More clusters at a time would live longer, and an idle one costs CPU time, too. */
+const LONG = [TIMEOUT, TIMINGS, "--parallel=3"];
 /** With --isolate, test/support/setup.ts runs for each file. */
 const ALONE = [TIMEOUT, "--isolate"];
 const SIMULATED = ["--timeout=3600000", TIMINGS, "--parallel=2"];
@@ -154,8 +156,8 @@ async function runTests(plan, checking) {
   await checking;
   const [quick, long] = byTier(plan.together);
   const passes = [
-    await runPass(variables, quick, [...TOGETHER, ...options]),
-    await runPass({ ...variables, ...compiled }, long, [...TOGETHER, ...options]),
+    await runPass(variables, quick, [...QUICK, ...options]),
+    await runPass({ ...variables, ...compiled }, long, [...LONG, ...options]),
     await runPass(variables, plan.alone, [...ALONE, ...options]),
   ];
   foreground.emit("end");

@@ -2,15 +2,9 @@
 import { expect, test } from "bun:test";
 import { cutPower } from "./archiver-crashes.ts";
 
-const TIME_LIMIT_MS = 600_000;
-
 for (const policy of ["everysec", "always"] as const)
-  test(
-    `a loss of power at each step leaves a good backup with appendfsync ${policy}`,
-    async () => {
-      const { cuts, newLines } = await cutPower(policy, 1, 1);
-      expect(cuts).toBeGreaterThan(300);
-      expect(newLines).toBeLessThan(cuts / 2);
-    },
-    TIME_LIMIT_MS,
-  );
+  test(`a loss of power at each step leaves a good backup with appendfsync ${policy}`, async () => {
+    const { cuts, newLines } = await cutPower(policy, 1, 1);
+    expect(cuts).toBeGreaterThan(300);
+    expect(newLines).toBeLessThan(cuts / 2);
+  });

@@ -12,26 +12,21 @@ const FIRST_SEED = 1;
 const SEEDS = 15;
 /** Of an average trace, this many of the states are wanted. */
 const TRACE_STATES = 1500;
-const TIMEOUT_MS = 600_000;
 
-test(
-  "Store opens on every disk that a crash may leave",
-  async () => {
-    using counts = new PatchCounts();
-    let checked = 0;
-    const { wideUnits, heldUnits } = StoreSession;
-    const each = Math.ceil(STATES / SEEDS);
-    for (let seed = FIRST_SEED; checked < STATES; seed++) {
-      checked += await runCrashStates({
-        seed,
-        statesMax: each,
-        pointShare: Math.min(1, each / TRACE_STATES),
-      });
-    }
-    expect(checked).toBeGreaterThanOrEqual(STATES);
-    expect(counts.replayedEdits).toBeGreaterThan(0);
-    expect(StoreSession.wideUnits).toBeGreaterThan(wideUnits);
-    expect(StoreSession.heldUnits).toBeGreaterThan(heldUnits);
-  },
-  TIMEOUT_MS,
-);
+test("Store opens on every disk that a crash may leave", async () => {
+  using counts = new PatchCounts();
+  let checked = 0;
+  const { wideUnits, heldUnits } = StoreSession;
+  const each = Math.ceil(STATES / SEEDS);
+  for (let seed = FIRST_SEED; checked < STATES; seed++) {
+    checked += await runCrashStates({
+      seed,
+      statesMax: each,
+      pointShare: Math.min(1, each / TRACE_STATES),
+    });
+  }
+  expect(checked).toBeGreaterThanOrEqual(STATES);
+  expect(counts.replayedEdits).toBeGreaterThan(0);
+  expect(StoreSession.wideUnits).toBeGreaterThan(wideUnits);
+  expect(StoreSession.heldUnits).toBeGreaterThan(heldUnits);
+});

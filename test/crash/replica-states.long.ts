@@ -91,4 +91,4 @@ test("a node of several opens on every disk that a crash may leave", async () =>
     }
   }
   expect(checked).toBeGreaterThan(SEEDS * 10);
-}, 120_000);
+});

@@ -137,4 +137,4 @@ test("Lsm survives being killed at any change of a file", async () => {
       throw new Error(`killed at change ${killAt} of ${changes}`, { cause: error });
     }
   }
-}, 180_000);
+});

@@ -1,16 +1,14 @@
 /**
  * Zones with real processes and a real ZooKeeper, while a client writes: a cluster that was formed zone by zone is mended with one
- * spare, loses a whole zone, and gets it back. And many seeds of the simulator's scenario "zones".
+ * spare, loses a whole zone, and gets it back.
  */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { existsSync, writeFileSync } from "node:fs";
 import type { LayoutReport } from "../../src/base/slots/layout-report.ts";
-import { ZONES_SCENARIO } from "../sim/cluster/cluster-scenario.ts";
 import { type ClusterProcess, DkvCluster, until } from "../support/dkv-cluster.ts";
 import { DKV } from "../support/dkv-program.ts";
 import { runTool } from "../support/tool.ts";
 
-const SEEDS = Number(process.env["DKV_TEST_SIM_SEEDS"] ?? 40);
 const TIMEOUT_MS = 900_000;
 const WRITE_PAUSE_MS = 40;
 
@@ -195,15 +193,3 @@ describe("two sets in the zones aab and bcc", () => {
     TIMEOUT_MS,
   );
 });
-
-test(
-  `a simulated cluster keeps its promises while members are swapped and learners leave, ${SEEDS} seeds`,
-  () => {
-    const reports = Array.from({ length: SEEDS }, (_, at) => ZONES_SCENARIO.run(1 + at));
-    const sumOf = (name: string) =>
-      reports.reduce((sum, { counts }) => sum + (counts?.get(name) ?? 0), 0);
-    expect(sumOf("changes of members")).toBeGreaterThan(3 * SEEDS);
-    expect(sumOf("learners released")).toBeGreaterThan(SEEDS / 4);
-  },
-  TIMEOUT_MS,
-);

@@ -96,7 +96,9 @@ export class MemoryObjects implements ObjectStore {
   }
 
   #namesFrom(prefix: string): string[] {
-    return [...this.objects.keys()].filter((name) => name.startsWith(prefix));
+    const names: string[] = [];
+    for (const name of this.objects.keys()) if (name.startsWith(prefix)) names.push(name);
+    return names;
   }
 
   #set(name: string, bytes: Uint8Array): void {

@@ -7,10 +7,10 @@
  */
 
 const PORT_MIN = 11_000;
-const RANGES = 3;
-const RANGE_PORTS = 3000;
+const RANGES = 4;
+const RANGE_PORTS = 2500;
 /** The end of each range is left for ports that programs derive from their first one. */
-const FIRST_PORTS = 1800;
+const FIRST_PORTS = 1300;
 
 const range = Number(process.env["BUN_TEST_WORKER_ID"] ?? process.pid) % RANGES;
 let next = process.pid * 31;

@@ -3,6 +3,7 @@
  * wrote it, RESP2 or RESP3. replyEnd() finds where a reply ends without decoding it; decodeReply() turns one into
  * values (maps become Map, sets and arrays become arrays, simple strings and bulk strings become strings).
  */
+import { latin1Of } from "../../src/base/bytes/bytes.ts";
 
 export type ReplyValue =
   | string
@@ -63,17 +64,14 @@ function decodeItems(bytes: Uint8Array, from: number, count: number): [ReplyValu
 export function decodeReply(bytes: Uint8Array, start: number): [ReplyValue, number] {
   const end = lineEnd(bytes, start);
   const kind = String.fromCharCode(bytes[start]!);
-  const text = Buffer.from(bytes.subarray(start + 1, end - 2)).toString("latin1");
+  const text = latin1Of(bytes, start + 1, end - 2);
   if (kind === "+" || kind === "(") return [text, end];
   if (kind === "-") return [`-${text}`, end];
   if (kind === ":" || kind === ",") return [Number(text), end];
   if (kind === "#") return [text === "t", end];
   if (kind === "_" || text === "-1") return [null, end];
   const count = Number(text);
-  if ("$=!".includes(kind)) {
-    const bulk = Buffer.from(bytes.subarray(end, end + count)).toString("latin1");
-    return [bulk, end + count + 2];
-  }
+  if ("$=!".includes(kind)) return [latin1Of(bytes, end, end + count), end + count + 2];
   const isMap = kind === "%" || kind === "|";
   const [items, behind] = decodeItems(bytes, end, isMap ? count * 2 : count);
   if (!isMap) return [items, behind];

@@ -1,5 +1,5 @@
 /** Preloaded by bunfig.toml before every test file: turns expensive invariants on, and notes the file's CPU time (scripts/cpu-log.mjs). */
-import { afterAll } from "bun:test";
+import { afterAll, mock } from "bun:test";
 import { appendFileSync, existsSync, readFileSync } from "node:fs";
 import { removeCertificates } from "./certificates.ts";
 
@@ -14,9 +14,15 @@ function cpuMs(): number {
 
 process.env["DKV_INVARIANTS"] = "1";
 afterAll(removeCertificates);
+// The next quick file has the same modules.
+afterAll(() => void mock.restore());
 
 const cpuLog = process.env["DKV_TEST_CPU_LOG"];
 if (cpuLog !== undefined && existsSync(STAT_FILE)) {
-  const startMs = cpuMs();
-  afterAll(() => appendFileSync(cpuLog, `${JSON.stringify([Bun.main, cpuMs() - startMs])}\n`));
+  let startMs = cpuMs();
+  afterAll(() => {
+    const endMs = cpuMs();
+    appendFileSync(cpuLog, `${JSON.stringify([Bun.main, endMs - startMs])}\n`);
+    startMs = endMs;
+  });
 }

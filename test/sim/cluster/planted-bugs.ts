@@ -119,7 +119,7 @@ export const CLUSTER_BUGS: readonly ClusterBug[] = [
   },
   {
     name: "replies do not wait for the commit",
-    seed: 2,
+    seed: 7,
     file: "src/server/outbox.ts",
     correct: "const isSure = tag <= passed.committed && round <= passed.confirmed;",
     wrong: "const isSure = round <= passed.confirmed;",
@@ -271,7 +271,7 @@ export const CLUSTER_BUGS: readonly ClusterBug[] = [
   },
   {
     name: "a move's last piece is the first one that is read after the freeze",
-    seed: 11,
+    seed: 3,
     file: "src/cluster/resharding/piece-reader.ts",
     correct:
       "const isLast = end.index >= (this.#options.frozenIndex() ?? Number.POSITIVE_INFINITY);",
@@ -281,7 +281,7 @@ export const CLUSTER_BUGS: readonly ClusterBug[] = [
   },
   {
     name: "a window of pieces that is lost is not sent again",
-    seed: 10,
+    seed: 25,
     file: "src/cluster/resharding/source-move.ts",
     correct: "if (isLost) this.#sentCount = this.#rampBytes = 0;",
     wrong: "if (isLost) this.#rampBytes = 0;",

@@ -3,16 +3,10 @@ import { expect, test } from "bun:test";
 import { SICK_SCENARIO } from "./cluster-scenario.ts";
 import { MOMENTS } from "./sick-disks.ts";
 
-const TIMEOUT_MS = 600_000;
-
-test(
-  "sets heal after a sick disk at a start, a copy, a move and an election, and keep their data if none is sound",
-  () => {
-    const counts = SICK_SCENARIO.run(2).counts!;
-    expect([...counts.keys()].filter((what) => what.startsWith("sick at"))).toHaveLength(
-      MOMENTS.length,
-    );
-    expect(counts.get("checkpoints")).toBeGreaterThanOrEqual(3);
-  },
-  TIMEOUT_MS,
-);
+test("sets heal after a sick disk at a start, a copy, a move and an election, and keep their data if none is sound", () => {
+  const counts = SICK_SCENARIO.run(2).counts!;
+  expect([...counts.keys()].filter((what) => what.startsWith("sick at"))).toHaveLength(
+    MOMENTS.length,
+  );
+  expect(counts.get("checkpoints")).toBeGreaterThanOrEqual(3);
+});

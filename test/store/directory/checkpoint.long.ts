@@ -120,7 +120,7 @@ test("A directory that installs a checkpoint shows what was committed and goes o
     await world.close();
   }
   expect(withTables).toBeGreaterThan(SEEDS / 2);
-}, 120_000);
+});
 
 test("A store whose place a checkpoint takes leaves nothing behind, though tables had the same ids", async () => {
   // Wide segments are flushed early, so the nodes' ids would differ.
@@ -322,7 +322,7 @@ test("Power fails while a checkpoint is installed: the node is the old or the ne
   }
   expect(kinds.old).toBeGreaterThan(SEEDS * 10);
   expect(kinds.new).toBeGreaterThan(SEEDS * 5);
-}, 300_000);
+});
 
 function put(session: Node["session"], at: number): [string, { digest: string; expiry: number }] {
   return session.put(`late-${at}`, Buffer.alloc(20 * KIB, `${at}`), 0) as [

@@ -33,4 +33,4 @@ test("replicas show exactly what is committed, and all nodes end up the same", a
     }
   }
   expect(RUNS).toBeGreaterThan(0);
-}, 120_000);
+});
