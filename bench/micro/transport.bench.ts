@@ -5,7 +5,7 @@
  *     this process ── messages ──► child: counts and sums, replies when it has them all, with its CPU time
  */
 import { SystemClock } from "../../src/base/clock.ts";
-import type { Logger } from "../../src/base/logger.ts";
+import { UNLOGGED } from "../../src/base/logger.ts";
 import { SocketTransport } from "../../src/cluster/transport/socket-transport.ts";
 import type { Link, LinkHandlers } from "../../src/cluster/transport/transport.ts";
 
@@ -30,21 +30,13 @@ const LOADS: readonly Load[] = [
   { name: "16 MiB", bytes: 16 << 20, count: smoke ? 1 : 100 },
 ];
 
-const silent: Logger = {
-  child: () => silent,
-  debug: () => undefined,
-  info: () => undefined,
-  warn: () => undefined,
-  error: () => undefined,
-};
-
 function createTransport(nodeId: string): SocketTransport {
   return new SocketTransport({
     identity: { clusterId: "c".repeat(40), nodeId, incarnation: 1 },
     secret: Buffer.from("benchmark"),
     address: { host: "127.0.0.1", port: 0 },
     clock: new SystemClock(),
-    logger: silent,
+    logger: UNLOGGED,
     random: {
       bytes: (count) => crypto.getRandomValues(new Uint8Array(count)),
       fraction: () => Math.random(),

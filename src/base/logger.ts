@@ -24,6 +24,14 @@ export interface Logger {
   error(fields: LogFields, message: string): void;
 }
 
+export const UNLOGGED: Logger = {
+  child: () => UNLOGGED,
+  debug: () => undefined,
+  info: () => undefined,
+  warn: () => undefined,
+  error: () => undefined,
+};
+
 export interface RootLogger extends Logger {
   setLevel(level: LogLevel): void;
   /** Opens the file again after it was moved away; nothing on standard output. */

@@ -28,13 +28,6 @@ const LARGE = Buffer.alloc(100_000, "large");
 const OWNED = [[{ start: 0, end: 511 }], [{ start: 512, end: 1023 }]];
 const [MOVING, STAYING, OTHER] = [tagIn(7), tagIn(8), tagIn(700)];
 
-/** A restore asks whether its folders exist. */
-class FolderFileSystem extends MemoryFileSystem {
-  override exists(path: string): boolean {
-    return super.exists(path) || this.list(path).length > 0;
-  }
-}
-
 function tagIn(slot: number): string {
   for (let tag = 0; ; tag++)
     if (slotOf(Buffer.from(`${tag}`), 0, `${tag}`.length, "crc32") === slot) return `{${tag}}`;
@@ -139,7 +132,7 @@ function filesIn(fileSystem: MemoryFileSystem, directory: string): string[] {
 
 /** Work of the killed restore may still be under way, so the next one gets a copy. */
 function filesLeftIn(killed: MemoryFileSystem): MemoryFileSystem {
-  const copy = new FolderFileSystem();
+  const copy = new MemoryFileSystem();
   for (const path of filesIn(killed, DIRECTORY)) {
     const file = killed.open(path, "read");
     const bytes = Buffer.alloc(file.size());
@@ -168,7 +161,7 @@ function runOn(repository: Repository, fileSystem: MemoryFileSystem): SetsRestor
 async function restore(
   repository: Repository,
   wish: RestoreWish,
-  fileSystem = new FolderFileSystem(),
+  fileSystem = new MemoryFileSystem(),
 ) {
   const run = runOn(repository, fileSystem);
   await restoreAsServer(run, await planOf(repository, wish), DIRECTORY);
@@ -235,7 +228,7 @@ test("a restore into one server that is killed at any time continues to the same
   const plan = await planOf(repository, wish);
   let kills = 0;
   for (; ; kills++) {
-    const fileSystem = new FolderFileSystem();
+    const fileSystem = new MemoryFileSystem();
     fileSystem.changesLeft = 1 + 4 * kills;
     const failure = await restoreAsServer(runOn(repository, fileSystem), plan, DIRECTORY).catch(
       (error) => error,
@@ -252,7 +245,7 @@ test("a restore into one server that is killed at any time continues to the same
 
 test("a restore continues after a kill during the removal of its scratch folder", async () => {
   const { repository } = await archiveMove(0);
-  const fileSystem = new FolderFileSystem();
+  const fileSystem = new MemoryFileSystem();
   const removeTree = (path: string): Promise<void> => {
     if (!fileSystem.exists(`${path}/RESTORED`)) return Promise.resolve();
     fileSystem.remove(`${path}/RESTORED`);
@@ -271,7 +264,7 @@ test("the deletions of a move are no flush, and a half-imported slot is never re
     expect(await flushesOf(repository, set, 10)).toHaveLength(1);
   const plan = await planOf(repository, { atMs: START_MS + 7 * TICK_MS });
   const sets = [{ ...plan.sets[1]!, slots: [{ start: 0, end: 1023 }] }];
-  const run = runOn(repository, new FolderFileSystem());
+  const run = runOn(repository, new MemoryFileSystem());
   await expect(restoreAsServer(run, { ...plan, sets }, DIRECTORY)).rejects.toThrow(
     "lists slots 7 for a replica set whose log does not have them",
   );

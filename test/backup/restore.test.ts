@@ -17,6 +17,7 @@ import { readUsersFile } from "../../src/store/directory/users-file.ts";
 import { FORMAT_MAX, readFrame, SEGMENT_HEADER_BYTES, sealFrame } from "../../src/wal/frame.ts";
 import { StillClock } from "../migration/load/loading-server.ts";
 import { DIRECTORY, imageOf, StartingNode } from "../migration/load/starting-node.ts";
+import { restartOperations } from "../model/stream-operations.ts";
 import { modelRuns } from "../model/subject.ts";
 import { SimRandom } from "../sim/random.ts";
 import { CrashStates } from "../support/crash-states.ts";
@@ -25,6 +26,8 @@ import { PatchCounts } from "../support/patch-counts.ts";
 import type { DiskImage } from "../support/traced-file-system.ts";
 import { MadeUpLine, newRepository } from "./archive-fixture.ts";
 import { diskOf, inspect, type Moment, RestoreScene, SEED, SET } from "./restore-scene.ts";
+
+restartOperations();
 
 const USERS = [["app", "on nopass ~* +@all"]] as const;
 let scene: RestoreScene;

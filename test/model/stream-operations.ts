@@ -12,8 +12,15 @@ const ODD_WORDS = [
   ...["", " 1", `${MAX}-${MAX}`, `(${MAX}-${MAX}`, "18446744073709551616", "9007199254740993-1"],
 ];
 
-const random = new SimRandom(SEED);
+let random = new SimRandom(SEED);
 let newestMs = 1;
+
+/** Quick files share this module. With this call, a file gets the commands that it would get alone. */
+export function restartOperations(): void {
+  random = new SimRandom(SEED);
+  newestMs = 1;
+}
+
 export const oneOf = (...words: string[]) => random.pick(words);
 const maybe = (...words: string[]) => (random.chance(0.4) ? words : []);
 const several = <T>(max: number, make: () => T) =>

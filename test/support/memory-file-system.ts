@@ -10,6 +10,7 @@ export class MemoryFileSystem extends TracedFileSystem<undefined> {
   /** Changes (writes, syncs, names) until every further one fails, the last one half done: a process that dies. */
   changesLeft = Number.POSITIVE_INFINITY;
   capacityBytes = Number.MAX_SAFE_INTEGER;
+  override syncsNeedOpenFile = true;
 
   constructor() {
     super(new Map(), () => undefined);
@@ -27,6 +28,12 @@ export class MemoryFileSystem extends TracedFileSystem<undefined> {
   countChange(path: string): void {
     if (this.changesLeft > 0) this.changesLeft--;
     if (this.changesLeft === 0) throw new DiskError("the process is dead", { path });
+  }
+
+  /** Has the files of all folders below, too. */
+  override list(directory: string): string[] {
+    const below = this.paths.filter((path) => path.startsWith(`${directory}/`));
+    return below.map((path) => path.slice(directory.length + 1)).sort();
   }
 
   override freeBytes(): number {

@@ -68,6 +68,8 @@ export class TracedFileSystem<Stamp> implements FileSystem {
   readonly initial: DiskImage;
   readonly trace: TraceEntry<Stamp>[] = [];
   holdsSyncs = false;
+  /** Whether an asynchronous sync fails if its file is closed before it ends. */
+  syncsNeedOpenFile = false;
   openFiles = 0;
   /** Files of the initial image, by path. */
   readonly initialFiles = new Map<string, number>();
@@ -130,10 +132,13 @@ export class TracedFileSystem<Stamp> implements FileSystem {
 
   /** Ends now, or when the test says so. */
   later(action: () => void): Promise<void> {
-    return new Promise((resolve) => {
+    return new Promise((resolve, reject) => {
       const end = (): void => {
-        action();
-        resolve();
+        try {
+          resolve(action());
+        } catch (error) {
+          reject(error);
+        }
       };
       if (this.holdsSyncs) this.#held.push(end);
       else queueMicrotask(end);
@@ -165,8 +170,12 @@ export class TracedFileSystem<Stamp> implements FileSystem {
     return { isDirectory: !this.#files.has(path), modifiedMs: 0 };
   }
 
+  protected get paths(): string[] {
+    return [...this.#files.keys()];
+  }
+
   list(directory: string): string[] {
-    const names = [...this.#files.keys()].filter((path) => directoryOf(path) === directory);
+    const names = this.paths.filter((path) => directoryOf(path) === directory);
     return names.map((path) => path.slice(directory.length + 1)).sort();
   }
 
@@ -260,9 +269,10 @@ export class TracedFile implements File {
   syncAsync(): Promise<void> {
     this.#requireOpen();
     const before = this.#fileSystem.changeCount;
-    return this.#fileSystem.later(() =>
-      this.#fileSystem.record({ kind: "sync", file: this.#node.id, before }, this.path),
-    );
+    return this.#fileSystem.later(() => {
+      if (this.#fileSystem.syncsNeedOpenFile) this.#requireOpen();
+      this.#fileSystem.record({ kind: "sync", file: this.#node.id, before }, this.path);
+    });
   }
 
   size(): number {

@@ -18,6 +18,7 @@ let watcher: (() => void) | undefined;
 /** `look` is called in the middle of commands, and must not move or drop live bytes. */
 export function watchPassing(look: (() => void) | undefined): void {
   watcher = look;
+  unwatchedBytes = 0;
 }
 
 const endTurn = (): void => {

@@ -8,19 +8,10 @@
  */
 import type zookeeper from "node-zookeeper-client";
 import type { Timer } from "../../base/clock.ts";
-import type { Logger } from "../../base/logger.ts";
+import { UNLOGGED } from "../../base/logger.ts";
 import { ZookeeperSession, type ZookeeperSessionOptions } from "./zookeeper-session.ts";
 
 const LOOK_MS = 1000;
-
-/** The client's own session logs why there is no connection. */
-const UNLOGGED: Logger = {
-  child: () => UNLOGGED,
-  debug: () => undefined,
-  info: () => undefined,
-  warn: () => undefined,
-  error: () => undefined,
-};
 
 export interface ProbeOptions
   extends Omit<ZookeeperSessionOptions, "events" | "logger" | "newestZxid"> {
@@ -77,6 +68,7 @@ export class EnsembleProbe {
   #begin(): ZookeeperSession {
     const session = new ZookeeperSession({
       ...this.#options,
+      // The client's own session logs why there is no connection.
       logger: UNLOGGED,
       newestZxid: undefined,
       events: {

@@ -1,6 +1,11 @@
 import { describe, expect, test } from "bun:test";
 import xxhash from "xxhash-wasm";
-import { checksumMatches, writeChecksum, xxh64 } from "../../../src/base/bytes/checksum.ts";
+import {
+  checksumMatches,
+  checksumText,
+  writeChecksum,
+  xxh64,
+} from "../../../src/base/bytes/checksum.ts";
 
 const { h64Raw } = await xxhash();
 
@@ -15,6 +20,11 @@ function sample(target: Uint8Array): Uint8Array {
 }
 
 describe("checksums", () => {
+  test("of a text are those of its UTF-8, in 16 digits", () => {
+    for (const text of ["é", "€😀", ...Array.from({ length: 100 }, (_, at) => `${at}`)])
+      expect(checksumText(text)).toBe(h64Raw(Buffer.from(text)).toString(16).padStart(16, "0"));
+  });
+
   test("are the check values of XXH64", () => {
     expect(xxh64(new Uint8Array(0))).toBe(0xef46db3751d8e999n);
     expect(xxh64(Buffer.from("abc"))).toBe(0x44bc2cf5ad770999n);

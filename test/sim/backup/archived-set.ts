@@ -6,7 +6,7 @@ import type { ArchiverSettings } from "../../../src/backup/archiver/term.ts";
 import type { ObjectStore } from "../../../src/backup/objects/object-store.ts";
 import type { BackupLayout } from "../../../src/backup/repository/documents.ts";
 import { SERVER_SET } from "../../../src/backup/repository/names.ts";
-import type { Logger } from "../../../src/base/logger.ts";
+import { UNLOGGED } from "../../../src/base/logger.ts";
 import { MemoryAccount } from "../../../src/base/memory/memory-account.ts";
 import type { SlotRange } from "../../../src/base/slots/slot-ranges.ts";
 import { InlineExecutor } from "../../../src/lsm/worker/storage-executor.ts";
@@ -21,13 +21,6 @@ import { xxhash } from "../../support/xxhash.ts";
 export const HISTORY = "h1";
 const KIB = 1024;
 const ignore = () => undefined;
-const LOGGER: Logger = {
-  debug: ignore,
-  info: ignore,
-  warn: ignore,
-  error: ignore,
-  child: () => LOGGER,
-};
 
 export interface SetParts {
   readonly id: string;
@@ -97,7 +90,7 @@ export class ArchivedSet {
     const settings = () => parts.settings;
     this.#clock = clock;
     this.#disk = fileSystem;
-    this.archiver = new Archiver({ sender, clock, logger: LOGGER, settings });
+    this.archiver = new Archiver({ sender, clock, logger: UNLOGGED, settings });
     const { store } = await openStore({
       ...{ ...place, clock, executor: new InlineExecutor(fileSystem), tuning: {} },
       ...{ random: new Uint8Array(24).fill(1), syncPolicy: "no", backup: this.archiver.hold },

@@ -12,17 +12,10 @@ import { memoryStoreOptions } from "../../memory-store.ts";
 const MIB = 1024 * 1024;
 const QUIET_TURNS = 50;
 
-/** The check asks whether directories exist. */
-class CheckableFiles extends MemoryFileSystem {
-  override exists(path: string): boolean {
-    return super.exists(path) || this.list(path).length > 0;
-  }
-}
-
 export class CollectionsFixture {
   readonly #clock = new SimulatedClock(1_700_000_000_000, true);
   readonly #options = {
-    ...memoryStoreOptions(new CheckableFiles()),
+    ...memoryStoreOptions(new MemoryFileSystem()),
     clock: this.#clock,
     account: new MemoryAccount(8 * MIB),
     segmentBytes: MIB,
