@@ -94,7 +94,7 @@ const replyMembers = (context: CommandContext, set: MemberSet): HandlerResult =>
 
 const smembers = (context: CommandContext): HandlerResult => {
   const set = setForRead(context);
-  if (set !== undefined) return replyMembers(context, set);
+  if (set !== undefined) return replyMembers(context, set.inRedisOrder());
 };
 
 const smove = (context: CommandContext): void => {
@@ -184,7 +184,7 @@ const sscan = (context: CommandContext): void => {
   const cursor = cursorArgument(context);
   if (cursor === undefined) return;
   const set = setForRead(context);
-  if (set !== undefined) replyScan(context, set, cursor);
+  if (set !== undefined) replyScan(context, set.inRedisOrder(), cursor);
 };
 
 export const SET_HANDLERS: Handlers = {

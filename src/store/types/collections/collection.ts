@@ -526,7 +526,7 @@ export abstract class Collection {
       return;
     }
     if (root === undefined) this.edit();
-    else this.#becomeSmall();
+    else this.becomeSmall();
     if (page.isSparse) page.compact();
     page.seal();
     key.putPacked(page);
@@ -572,7 +572,7 @@ export abstract class Collection {
     return this.root?.version ?? 0;
   }
 
-  #becomeSmall(): void {
+  protected becomeSmall(): void {
     const { page, encoding } = this;
     const elements = this.elements();
     this.#clear(this.#key.expiry);

@@ -20,6 +20,8 @@ import type { Root } from "./root.ts";
 const MINUS = 0x2d;
 /** Among more integers, halving is faster than the column of hashes. */
 const WALKED_COUNT_MAX = 96;
+/** So many of the longest integers fit one page. */
+const SORTED_COUNT_MAX = 1024;
 
 /** Compares the integer that `page` shows with bytes[start, end), by their texts. */
 const compareIntegers = (page: Page, bytes: Uint8Array, start: number, end: number): number => {
@@ -64,6 +66,12 @@ export class MemberSet extends NamedCollection {
 
   protected showIn(page: Page, index: number): void {
     this.showString(page, page.bodyAt(index));
+  }
+
+  /** Shows an `intset` in ascending order, even if it is stored in hashed pages. REQUIRES: the command does not save it. */
+  inRedisOrder(): this {
+    if (this.root?.encoding === 0 && this.count <= SORTED_COUNT_MAX) this.becomeSmall();
+    return this;
   }
 
   has(bytes: Uint8Array, start: number, end: number): boolean {
