@@ -63,7 +63,7 @@ const repositoryRoot = join(import.meta.dir, "..");
 export function targetKind(template: string | undefined): ServerKind {
   if (template !== undefined)
     return { name: "target", version: template, commandLine: (o) => fillIn(template, o) };
-  // The tests of the benchmarks judge no figures, so they take the program that starts fastest.
+  // The tests of the benchmarks judge no speed, so they take the program that starts fastest.
   const program = process.env["DKV_TEST_COMPILED"] || process.env["DKV_TEST_PROGRAM"];
   return { ...checkoutKind("dkv", repositoryRoot, program), version: "this working tree" };
 }

@@ -37,6 +37,7 @@ export const SIMULATED = [
   "test/cluster/replication/abstract-cluster.long.ts",
   "test/crash/crash-states.long.ts",
   "test/crash/replica-states.long.ts",
+  "test/disks/give-up-blocks.long.ts",
   "test/disks/replica-set.long.ts",
   "test/disks/standalone.long.ts",
   "test/fuzz/lsm-kill.fuzz.long.ts",
@@ -46,9 +47,12 @@ export const SIMULATED = [
   "test/sim/cluster/sick-disks.long.ts",
   "test/sim/cluster/small-disks.long.ts",
   "test/sim/cluster/zones.long.ts",
+  "test/sim/linearizability.long.ts",
   "test/store/directory/checkpoint.long.ts",
   "test/store/log/replicated-patches.long.ts",
   "test/store/log/replication.long.ts",
+  "test/store/types/collections/scan-order.long.ts",
+  "test/store/upkeep/merge-pace.long.ts",
 ];
 
 /** As SIMULATED. These load copies of the source, which a compiled test would only interpret. */

@@ -158,7 +158,7 @@ async function runTests(plan, checking) {
   const passes = [
     await runPass(variables, quick, [...QUICK, ...options]),
     await runPass({ ...variables, ...compiled }, long, [...LONG, ...options]),
-    await runPass(variables, plan.alone, [...ALONE, ...options]),
+    await runPass({ ...variables, ...compiled }, plan.alone, [...ALONE, ...options]),
   ];
   foreground.emit("end");
   passes.push(...(await Promise.all(simulating)));

@@ -75,7 +75,7 @@ describe("/metrics of a plain cluster with TLS and a backup", () => {
       ...["--backup-to", join(directory, "backup")],
       ...["--cluster-secret", "of the tests' nodes", ...peerTlsFlags()],
       // The writer stays the same on a busy machine.
-      ...["--cluster-writer-timeout", "20000", "--cluster-quorum-timeout", "60000"],
+      ...["--cluster-writer-timeout", "10000", "--cluster-quorum-timeout", "20000"],
       ...["--cluster-zookeeper-session-timeout", "30000"],
     ];
     for (const name of "ab") nodes.push(new ClusterProcess(join(directory, name), flags, true));

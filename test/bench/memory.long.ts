@@ -19,7 +19,8 @@ test("bench memory serves 200 slow readers and 16 writers of several values with
     "epoll",
   ];
   const flags = ["--quick", "--maxmemory", "256mb", "--port-base", `${freePort()}`, "--out", out];
-  await Bun.$`${process.execPath} ${BENCH} memory ${loads} ${flags}`.quiet();
+  // The limit has to hold with the JIT.
+  await Bun.$`env -u DKV_TEST_COMPILED ${process.execPath} ${BENCH} memory ${loads} ${flags}`.quiet();
   const { results } = (await Bun.file(out).json()) as { results: { peakBytes: number[] }[] };
   rmSync(directory, { recursive: true });
   expect(results).toHaveLength(2);

@@ -89,30 +89,26 @@ test.each([
   ["no other version", ["fill", "touch"]],
   ["older pages and chunks", ["fill", "patch", "touch"]],
   ["older values, deleted keys and patches in the log", ["fill", "fill", "patch"]],
-] as const)(
-  "each block can be given up, beside %s",
-  async (_, steps) => {
-    const { image, data } = await directoryAfter(...steps);
-    const lost = new Set<string>();
-    for (const place of blocksOf(new Disk(image))) {
-      const disk = new Disk(image);
-      flipBitAt(disk, ...place);
-      const failed = (await readCopy(disk, data)).failed.filter(isKey);
-      const before = disk.image();
-      const plan = (await planOf(disk))!;
-      expect(new Map([...disk.image()].filter(([path]) => path.startsWith(DIRECTORY)))).toEqual(
-        new Map(before),
-      );
-      expect(plan.keys.toSorted(), `${place}`).toEqual(failed.sort());
-      await giveUpBlocks(plan, clock);
-      await expectSoundWithout(disk, data, failed);
-      expect(await planOf(disk)).toBeUndefined();
-      for (const key of failed) lost.add(key);
-    }
-    expect([...lost]).toContainValues(["plain-0", "hash", "page", "string", "chunk"]);
-  },
-  300_000,
-);
+] as const)("each block can be given up, beside %s", async (_, steps) => {
+  const { image, data } = await directoryAfter(...steps);
+  const lost = new Set<string>();
+  for (const place of blocksOf(new Disk(image))) {
+    const disk = new Disk(image);
+    flipBitAt(disk, ...place);
+    const failed = (await readCopy(disk, data)).failed.filter(isKey);
+    const before = disk.image();
+    const plan = (await planOf(disk))!;
+    expect(new Map([...disk.image()].filter(([path]) => path.startsWith(DIRECTORY)))).toEqual(
+      new Map(before),
+    );
+    expect(plan.keys.toSorted(), `${place}`).toEqual(failed.sort());
+    await giveUpBlocks(plan, clock);
+    await expectSoundWithout(disk, data, failed);
+    expect(await planOf(disk)).toBeUndefined();
+    for (const key of failed) lost.add(key);
+  }
+  expect([...lost]).toContainValues(["plain-0", "hash", "page", "string", "chunk"]);
+});
 
 test("a bad sector under a patch, which refuses a start, can be given up", async () => {
   const { image, data } = await directoryAfter("fill", "patch");
@@ -174,7 +170,7 @@ test("a loss of power at any step shows no older value, and the same repair fini
     await expectSoundWithout(crashed, data, plan.keys);
   }
   expect(seen.size).toBeGreaterThan(10);
-}, 300_000);
+});
 
 test("a node of a cluster is refused, and so is a table without its footer", async () => {
   const { image } = await directoryAfter("fill", "touch");

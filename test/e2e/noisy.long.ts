@@ -6,7 +6,7 @@ import { expect, test } from "bun:test";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { targetKind, Workspace } from "../../bench/harness.ts";
+import { checkoutKind, Workspace } from "../../bench/harness.ts";
 import { measureNoisy } from "../../bench/noisy.ts";
 import { freePorts } from "../support/ports.ts";
 
@@ -18,7 +18,10 @@ test("hostile clients neither stall others, nor take more memory than maxmemory,
   const workspace = await Workspace.open({ parent, portBase: freePorts(1), keep: false });
   try {
     const settings = { fsync: "everysec", maxmemory: "384mb" } as const;
-    const server = await workspace.start(targetKind(undefined), settings);
+    const server = await workspace.start(
+      checkoutKind("dkv", join(import.meta.dir, "../..")),
+      settings,
+    );
     const sizes = { keys: 50_000, largeBytes: 32 * MIB, seconds: 3, flushIntervalMs: 1000 };
     const result = await measureNoisy(sizes, server);
     const { probe, hostile, rss } = result;

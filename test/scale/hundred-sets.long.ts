@@ -3,7 +3,7 @@
  * a rebalance from 50 to 100 sets, and the loss of a zone. It prints all counts.
  * DKV_SCALE_CALLERS=1 adds the files that make the requests.
  */
-import { afterEach, beforeAll, describe, expect, test } from "bun:test";
+import { beforeAll, beforeEach, describe, expect, test } from "bun:test";
 import { MOVES_PATH } from "../../src/cluster/coordination/paths.ts";
 import {
   type ClusterCosts,
@@ -20,15 +20,22 @@ import { ZONES } from "../sim/scale/large-cluster.ts";
 const SEED = 1;
 const TIMEOUT_MS = 24 * 3_600_000;
 
+/** Tests share these, since forming a cluster takes a third of a test's time. */
+const clusters = new Map<number, MeasuredCluster>();
+const clusterOf = (sets: number) =>
+  clusters.getOrInsertComputed(sets, () => new MeasuredCluster(sets, SEED));
+
 // A cluster of 100 sets leaves gigabytes of garbage.
-afterEach(() => void Bun.gc(true));
+beforeEach(() => {
+  if (clusters.size === 0) Bun.gc(true);
+});
 
 describe("10 and 100 sets", () => {
   let small: ClusterCosts;
   let large: ClusterCosts;
   beforeAll(() => {
-    small = measureCosts(10, SEED);
-    large = measureCosts(100, SEED);
+    small = measureCosts(clusterOf(10));
+    large = measureCosts(clusterOf(100));
     console.log(`${describeCosts(small)}\n\n${describeCosts(large)}`);
   }, TIMEOUT_MS);
 
@@ -38,7 +45,8 @@ describe("10 and 100 sets", () => {
 test.each([10, 100])(
   "the loss of any one of three zones stops none of %d sets",
   (sets) => {
-    const cluster = new MeasuredCluster(sets, SEED);
+    const cluster = clusterOf(sets);
+    clusters.delete(sets);
     for (const zone of ZONES) {
       const { stopped, ms } = loseZone(cluster, zone);
       console.log(

@@ -29,7 +29,8 @@ export const NEVER_COMPILED = [
   "test/server/reply-budget.long.ts",
 ];
 
-const COMPILED = NEVER_COMPILED.some((file) => Bun.main.endsWith(file))
+/** Chaos checks the promise of the program that users run. */
+const COMPILED = [...NEVER_COMPILED, "test/chaos/"].some((path) => Bun.main.includes(path))
   ? undefined
   : process.env["DKV_TEST_COMPILED"];
 const BUILT = COMPILED ?? process.env["DKV_TEST_PROGRAM"];

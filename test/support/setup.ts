@@ -1,4 +1,4 @@
-/** Preloaded by bunfig.toml before every test file: turns expensive invariants on, and notes the file's CPU time (scripts/cpu-log.mjs). */
+/** Preloaded by bunfig.toml: turns expensive invariants on, and notes the file's CPU time (scripts/cpu-log.mjs). */
 import { afterAll, mock } from "bun:test";
 import { appendFileSync, existsSync, readFileSync } from "node:fs";
 import { removeCertificates } from "./certificates.ts";

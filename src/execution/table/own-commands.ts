@@ -224,7 +224,8 @@ export const OWN_COMMANDS: readonly AddedCommand[] = [
 ];
 
 function subcommandsOf(container: string, own: readonly AddedCommand[]): AddedCommand[] {
-  return own.filter(({ info }) => info.name.startsWith(`${container}|`));
+  const prefix = `${container}|`;
+  return own.filter(({ info }) => info.name.startsWith(prefix));
 }
 
 /** Returns Redis's top-level commands followed by dkv's, each with dkv's subcommands after Redis's. */

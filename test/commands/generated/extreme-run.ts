@@ -90,6 +90,9 @@ export class ExtremeRun {
   async #runOnSamples(spec: CommandSpec): Promise<void> {
     const connection = await RawConnection.open(this.#target().port);
     const requests = extremeRequestsOf(spec);
+    // A command that only reads KEY needs no new copy of it.
+    const keepsSource =
+      spec.keySpecs.length > 1 && spec.keySpecs.some(({ flags }) => flags.includes("RO"));
     let isRight = false;
     for (const type of typesOf(spec)) {
       const refused = new Set<readonly Word[]>();
@@ -99,7 +102,9 @@ export class ExtremeRun {
           const has = (key: string) => words.some(({ text }) => text === key);
           if (!spec.mayWrite || !(has(FIRST_KEY) || has(OTHER_KEY))) return [];
           return [
-            ...copiesOf(type, size, KEY, has(OTHER_KEY) ? OTHER : undefined),
+            ...copiesOf(type, size, KEY, has(OTHER_KEY) ? OTHER : undefined).slice(
+              keepsSource ? 1 : 0,
+            ),
             ...seriesSetupOf(spec, KEY, OTHER),
           ];
         };

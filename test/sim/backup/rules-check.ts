@@ -52,9 +52,17 @@ export class RulesCheck {
   #reachedMs = -Infinity;
   /** The plans that a restore has carried out since the last deletion. */
   readonly #restored = new Set<string>();
+  /** The plans since the last change of the repository, by their moment. */
+  readonly #plans = new Map<number | undefined, Promise<ClusterPlan>>();
+  #needsVerify = true;
 
   constructor(world: CheckedWorld) {
     this.#world = world;
+  }
+
+  onChange(): void {
+    this.#plans.clear();
+    this.#needsVerify = true;
   }
 
   onDeletion(): void {
@@ -80,7 +88,7 @@ export class RulesCheck {
     await this.checkMoments([...this.#moments.slice(-SAMPLES), ...others]);
     if (sharedMs !== undefined) await this.#checkShared(sharedMs);
     if (catalog.some(({ lines }) => lines.some(({ spans }) => spans.length > 1))) count("islands");
-    await this.checkVerify(false);
+    if (this.#needsVerify) await this.checkVerify(false);
     if (kept === undefined) return;
     for (const { set, spans } of catalog) {
       const untilMs = spans.at(-1)?.untilMs;
@@ -106,6 +114,7 @@ export class RulesCheck {
 
   async checkVerify(isDamaged: boolean): Promise<void> {
     const { repository, count } = this.#world;
+    this.#needsVerify = false;
     const flags = { json: false, quiet: true, restore: false, quick: true };
     const output = { write: () => undefined };
     const run = new BackupRun(
@@ -140,7 +149,9 @@ export class RulesCheck {
   }
 
   #plan(atMs: number | undefined): Promise<ClusterPlan> {
-    return planCluster(this.#world.repository, HISTORY, { atMs }, () => undefined);
+    return this.#plans.getOrInsertComputed(atMs, () =>
+      planCluster(this.#world.repository, HISTORY, { atMs }, () => undefined),
+    );
   }
 
   #valuesOf({ sets }: ClusterPlan): string {

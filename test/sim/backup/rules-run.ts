@@ -172,6 +172,8 @@ class RulesRun {
       throw new ObjectStoreError("refused", "the disk is full");
     };
     objects.after = (call, name) => {
+      if (call === "get" || call.startsWith("list")) return;
+      this.#check?.onChange();
       const base = parseBaseName(name);
       const line = base ?? ownerOfName(name);
       if (call === "put" && line !== undefined)

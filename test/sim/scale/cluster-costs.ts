@@ -83,8 +83,9 @@ export class MeasuredCluster extends LargeCluster {
   }
 }
 
-export function measureCosts(sets: number, seed: number): ClusterCosts {
-  const cluster = new MeasuredCluster(sets, seed);
+/** Leaves the cluster with one more set. */
+export function measureCosts(cluster: MeasuredCluster): ClusterCosts {
+  const sets = cluster.writers.length;
   const { start, rest } = cluster;
   const watches = cluster.ensemble.watchCount;
   const move = cluster.measure(() => moveOneSlot(cluster));

@@ -47,13 +47,13 @@ describe("a whole terabyte is written steadily", () => {
     const store = new SizedStore(options).run(TIB);
     expectSteady(store, 96);
     expect(totalBytes(store.levels[6]!)).toBeGreaterThan(0.75 * TIB);
-  }, 60_000);
+  });
 
   test("over a terabyte of keys", () => {
     const store = new SizedStore({ ...options, levelBytes: TERABYTE, keyBytes: TIB }).run(TIB);
     expectSteady(store, 48);
     expect(totalBytes(store.levels.flat())).toBeLessThan(1.3 * TIB);
-  }, 60_000);
+  });
 });
 
 test("merges do not slow a load of a few gigabytes", () => {
@@ -82,20 +82,19 @@ test.each([MEDIUM, LARGE])(
     expect(store.most.mergeBytes).toBeLessThan(1.5 * GIB);
     expect(store.lowestShare).toBeGreaterThan(1 / 3);
   },
-  60_000,
 );
 
 test("overwrites, which leave old values, keep level 0 flatter than new keys do", () => {
   expect(new SizedStore({ ...MEDIUM, keyBytes: 20 * GIB }).run(60 * GIB).most.depth).toBeLessThan(
     48,
   );
-}, 60_000);
+});
 
 test("four Workers take overwrites more than twice as fast as one", () => {
   const seconds = (workers: number) =>
     new SizedStore({ ...MEDIUM, keyBytes: 10 * GIB, workers }).run(30 * GIB).rates.length;
   expect(seconds(4)).toBeLessThan(seconds(1) / 2);
-}, 60_000);
+});
 
 test("the rate follows merges that become ten times slower, and the limit ends with the load", () => {
   const store = new SizedStore({ ...MEDIUM, keyBytes: 10 * GIB }).run(30 * GIB);
