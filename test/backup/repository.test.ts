@@ -256,3 +256,13 @@ test(`mangled objects and names give only the repository's own errors (DKV_FUZZ_
   }
   expect(refusals).toBeGreaterThan(FUZZ_RUNS / 2);
 });
+
+test("parseLogName refuses a number that is not exact", () => {
+  const zeros = "0".repeat(16);
+  const parse = (first: string) =>
+    parseLogName(
+      `h/log/s/00000001-0000000001-00000000/0000000000/000/001-${first}${`-${zeros}`.repeat(4)}-x`,
+    );
+  expect(parse(zeros)).toMatchObject({ first: 0, last: 1 });
+  expect(parse("9".repeat(16))).toBeUndefined();
+});

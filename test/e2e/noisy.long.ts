@@ -18,6 +18,7 @@ test("hostile clients neither stall others, nor take more memory than maxmemory,
   const workspace = await Workspace.open({ parent, portBase: freePorts(1), keep: false });
   try {
     const settings = { fsync: "everysec", maxmemory: "384mb" } as const;
+    // The limit has to hold with the JIT, so this is never the compiled program.
     const server = await workspace.start(
       checkoutKind("dkv", join(import.meta.dir, "../..")),
       settings,

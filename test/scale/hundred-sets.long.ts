@@ -43,7 +43,7 @@ describe("10 and 100 sets", () => {
 });
 
 test.each([10, 100])(
-  "the loss of any one of three zones stops none of %d sets",
+  "the loss of any one of three zones stops none of %d sets, nor one that was added",
   (sets) => {
     const cluster = clusterOf(sets);
     clusters.delete(sets);

@@ -36,3 +36,11 @@ test("SMEMBERS replies all of a set of long texts", async () => {
   await ask("SADD", "texts", ...members);
   expect(((await ask("SMEMBERS", "texts")) as string[]).sort()).toEqual(members.sort());
 });
+
+test("a transaction changes an intset of mixed signs and lengths after reading it", async () => {
+  const members = [...longIntegers(300), "-5", "0", "9", "10", `${2n ** 63n - 1n}`];
+  await ask("SADD", "mixed", ...members);
+  for (const line of ["MULTI", "SMEMBERS mixed", "SREM mixed 0", "SMEMBERS mixed"])
+    await ask(...line.split(" "));
+  expect(await ask("EXEC")).toEqual([members, 1, members.filter((each) => each !== "0")]);
+});
