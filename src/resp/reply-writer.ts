@@ -313,14 +313,14 @@ export class ReplyWriter {
   /** Appends an encoded reply, or any bytes. */
   raw(encoded: Buffer): void {
     this.ensure(encoded.length);
-    encoded.copy(this.buffer, this.length);
+    copyFewBytes(encoded, 0, encoded.length, this.buffer, this.length);
     this.length += encoded.length;
   }
 
   /** As raw(), with one byte per character. */
   rawLatin1(encoded: string): void {
     this.ensure(encoded.length);
-    this.length += this.buffer.write(encoded, this.length, "latin1");
+    this.length = writeLatin1(this.buffer, this.length, encoded);
   }
 
   simple(text: string): void {
@@ -345,7 +345,7 @@ export class ReplyWriter {
   }
 
   bulk(bytes: Uint8Array, start: number, end: number): void {
-    const count = end - start;
+    const count = (end - start) >>> 0;
     this.ensure(count + HEADER_BYTES_MAX + 2);
     const { buffer } = this;
     const at = writeHeader(buffer, this.length, DOLLAR, count);
@@ -390,17 +390,14 @@ export class ReplyWriter {
   }
 
   bulkString(text: string): void {
-    this.bulkBytes(Buffer.from(text, "utf8"));
+    if (isAscii(text)) this.bulkLatin1(text);
+    else this.bulkBytes(Buffer.from(text, "utf8"));
   }
 
   /** `text` holds one byte per character. */
   bulkLatin1(text: string): void {
     this.#header(DOLLAR, text.length);
-    this.ensure(text.length);
-    const { buffer, length: at } = this;
-    if (text.length > LOOPED_TEXT_MAX) buffer.write(text, at, "latin1");
-    else for (let i = 0; i < text.length; i++) buffer[at + i] = text.charCodeAt(i);
-    this.length += text.length;
+    this.rawLatin1(text);
     this.crlf();
   }
 
@@ -463,9 +460,10 @@ export class ReplyWriter {
 
   crlf(): void {
     this.ensure(2);
-    this.buffer[this.length] = CR;
-    this.buffer[this.length + 1] = LF;
-    this.length += 2;
+    const at = this.length >>> 0;
+    this.buffer[at] = CR;
+    this.buffer[at + 1] = LF;
+    this.length = at + 2;
   }
 
   /** marker, decimal, CRLF. */
@@ -477,28 +475,50 @@ export class ReplyWriter {
   /** `text` holds one byte per character: arguments echoed in errors keep theirs. */
   #line(marker: number, text: string): void {
     this.ensure(text.length + 3);
-    this.buffer[this.length++] = marker;
-    this.length += this.buffer.write(text, this.length, "latin1");
+    this.buffer[this.length >>> 0] = marker;
+    this.length = writeLatin1(this.buffer, this.length + 1, text);
     this.crlf();
   }
 }
 
 /** Writes a marker, a number and CRLF at `at`; returns where they end. */
 const writeHeader = (buffer: Buffer, at: number, marker: number, value: number): number => {
-  let end = at + 1;
-  buffer[at] = marker;
-  if (value >= 0 && value < 10) {
-    buffer[end++] = ZERO + value;
-  } else if (value >= 10 && value < 100) {
-    const tens = (value / 10) | 0;
-    buffer[end++] = ZERO + tens;
-    buffer[end++] = ZERO + value - tens * 10;
-  } else {
-    end = writeDecimal(buffer, end, value);
-  }
+  const small = value | 0;
+  let end = at >>> 0;
+  buffer[end++] = marker;
+  if (small !== value || small < 0) end = writeDecimal(buffer, end, value) >>> 0;
+  else if (small < 10) buffer[end++] = ZERO + small;
+  else end = writeDigits(buffer, end, small);
   buffer[end] = CR;
   buffer[end + 1] = LF;
   return end + 2;
+};
+
+/** As writeDecimal(), from 10 up to 2^31. Large numbers would make the compiler use doubles for all. */
+const writeDigits = (buffer: Buffer, at: number, value: number): number => {
+  let end = at + 2;
+  for (let rest = value; rest >= 100; rest = (rest / 10) | 0) end++;
+  for (let i = end - 1, rest = value; i >= at; i--) {
+    const tens = (rest / 10) | 0;
+    buffer[i] = ZERO + rest - tens * 10;
+    rest = tens;
+  }
+  return end;
+};
+
+/** Writes a byte for each character at `start`; returns where they end. */
+const writeLatin1 = (buffer: Buffer, start: number, text: string): number => {
+  const at = start >>> 0;
+  if (text.length > LOOPED_TEXT_MAX) buffer.write(text, at, "latin1");
+  else for (let i = 0; i < text.length; i++) buffer[at + i] = text.charCodeAt(i);
+  return at + text.length;
+};
+
+const isAscii = (text: string): boolean => {
+  if (text.length > LOOPED_TEXT_MAX) return Buffer.byteLength(text) === text.length;
+  let bits = 0;
+  for (let i = 0; i < text.length; i++) bits |= text.charCodeAt(i);
+  return bits < 0x80;
 };
 
 const safeError = (text: string): string => {

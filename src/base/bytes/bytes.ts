@@ -2,7 +2,7 @@
  * Comparing and copying byte ranges in place.
  *
  * Hot: offsets instead of views (a subarray costs 45 ns) and at most five primitive arguments, so two ranges
- * share one length and the caller compares the lengths.
+ * share one length and the caller compares the lengths. `>>> 0` keeps offsets integers (docs/internals/execution.md#hot-files).
  */
 
 const TWO_32 = 0x1_0000_0000;
@@ -89,7 +89,7 @@ export const copyBytes = (
 ): void => {
   const source = from as Buffer;
   // The compiler inlines a call of the method, but not one by call().
-  if (source.copy === bufferCopy) source.copy(to, toStart, start, end);
+  if (source.copy === bufferCopy) source.copy(to, toStart >>> 0, start >>> 0, end >>> 0);
   else bufferCopy.call(source, to, toStart, start, end);
 };
 
@@ -104,7 +104,9 @@ export const copyFewBytes = (
   toStart: number,
 ): void => {
   if (end - start > LOOPED_BYTES_MAX) copyBytes(from, start, end, to, toStart);
-  else for (let at = start, toAt = toStart; at < end; at++) to[toAt++] = from[at]!;
+  else
+    for (let at = start >>> 0, toAt = toStart >>> 0, stop = end >>> 0; at < stop; at++)
+      to[toAt++] = from[at]!;
 };
 
 const bufferText = Buffer.prototype.toString;

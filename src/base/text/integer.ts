@@ -5,6 +5,7 @@
  *
  * Hot: integerAt.
  */
+import { latin1Of } from "../bytes/bytes.ts";
 
 export const INT64_MAX = 0x7fff_ffff_ffff_ffffn;
 export const INT64_MIN = -0x8000_0000_0000_0000n;
@@ -13,16 +14,30 @@ const MINUS = 0x2d;
 const ZERO = 0x30;
 /** Every integer of fewer digits is exact as a number. */
 const SAFE_DIGITS_MAX = 16;
+const INT32_DIGITS_MAX = 9;
 const INT64_DIGITS_MAX = 19;
 
 /** bytes[start, end) as an integer: NaN when it is none, ±Infinity when it is one beyond 2^53. */
 export const integerAt = (bytes: Uint8Array, start: number, end: number): number => {
-  if (start === end) return Number.NaN;
   const isNegative = bytes[start] === MINUS;
   const first = isNegative ? start + 1 : start;
   const digits = end - first;
-  if (digits === 0 || digits > INT64_DIGITS_MAX) return Number.NaN;
+  if (digits <= 0 || digits > INT64_DIGITS_MAX) return Number.NaN;
   if (bytes[first] === ZERO) return digits === 1 && !isNegative ? 0 : Number.NaN;
+  if (digits > INT32_DIGITS_MAX) return longIntegerAt(bytes, start, first, end);
+  let value = 0;
+  for (let i = first; i < end; i++) {
+    const digit = bytes[i]! - ZERO;
+    if (digit < 0 || digit > 9) return Number.NaN;
+    value = value * 10 + digit;
+  }
+  return isNegative ? -value : value;
+};
+
+/** The digits begin at `first`. With one loop for all, a timestamp would turn each later index into a double. */
+const longIntegerAt = (bytes: Uint8Array, start: number, first: number, end: number): number => {
+  const isNegative = first > start;
+  const digits = end - first;
   let value = 0;
   for (let i = first; i < end; i++) {
     const digit = bytes[i]! - ZERO;
@@ -45,7 +60,7 @@ export const exactlyIntegerAt = (
   end: number,
 ): bigint | undefined => {
   if (end - start > INT64_DIGITS_MAX + 1) return undefined;
-  const text = Buffer.from(bytes.subarray(start, end)).toString("latin1");
+  const text = latin1Of(bytes, start, end);
   if (!/^(?:0|-?[1-9][0-9]*)$/.test(text)) return undefined;
   const value = BigInt(text);
   return value > INT64_MAX || value < INT64_MIN ? undefined : value;

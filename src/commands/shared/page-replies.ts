@@ -66,7 +66,7 @@ const replyPage = (
   const source = viewOf(bytes);
   const target = viewOf(reply.buffer);
   const safeEnd = bytes.length - STEP_BYTES;
-  let written = reply.length;
+  let written = reply.length >>> 0;
   for (let index = first; index < end; index++) {
     let at = page.bodyAt(index);
     for (let left = strings; left > 0; left--) {
@@ -96,7 +96,7 @@ export const replyElements = (
   for (let next = from; next < to; ) {
     const { page, index } = collection.locate(next);
     const count = Math.min(to - next, page.count - index);
-    replyPage(reply, page, index, index + count, skip);
+    replyPage(reply, page, index | 0, (index + count) | 0, skip);
     next += count;
   }
 };

@@ -361,7 +361,7 @@ export class Page {
 
   /** Where the body of an element begins. */
   bodyAt(index: number): number {
-    return this.#bodies + uint16At(this.bytes, this.#offsets + 2 * index);
+    return this.#bodies + uint16At(this.bytes, this.#offsets + (index << 1));
   }
 
   /** Offset behind the body of an element. */
@@ -416,10 +416,11 @@ export class Page {
   }
 
   /**
-   * Makes room for an element at `index`, whose body has `size` bytes, and returns where the caller writes the body; NO_ROOM:
+   * Makes room for an element at `place`, whose body has `size` bytes, and returns where the caller writes the body; NO_ROOM:
    * nothing has changed. `hash`: of its name; lists have none.
    */
-  insert(index: number, size: number, hash: number): number {
+  insert(place: number, size: number, hash: number): number {
+    const index = place | 0;
     const morePlaces = this.count === this.#places ? this.#morePlaces(size) : 0;
     if (!this.#hasRoom(size, morePlaces)) return NO_ROOM;
     this.#endBody();
@@ -466,8 +467,10 @@ export class Page {
     return this.#append(size);
   }
 
-  /** Removes elements [index, index + count). */
-  remove(index: number, count: number): void {
+  /** Removes elements [first, first + length). */
+  remove(first: number, length: number): void {
+    const index = first | 0;
+    const count = length | 0;
     this.#noteIndexes(PatchOp.REMOVE, index, count);
     const { bytes } = this;
     for (let i = index; i < index + count; i++) {
@@ -529,7 +532,7 @@ export class Page {
 
   #append(size: number): number {
     const at = this.#bodies + this.#bodyBytes;
-    this.#bodyBytes += size;
+    this.#bodyBytes += size | 0;
     return at;
   }
 

@@ -109,11 +109,13 @@ export const LOST_ROOT = Buffer.alloc(ROOT_BYTES).fill(
   ROOT_ENCODING_OFFSET,
 );
 
-/** Small numbers stay integers for the compiler: counts become indexes. */
-const get48 = (at: number): number => {
+const get48 = (at: number): number =>
+  view.getUint16(at + 4, true) * 2 ** 32 + view.getUint32(at, true);
+
+/** As get48(), which returns doubles. Counts become indexes, so they have to stay integers for the compiler. */
+const getCount = (at: number): number => {
   const low = view.getInt32(at, true);
-  const high = view.getUint16(at + 4, true);
-  return high === 0 && low >= 0 ? low : high * 2 ** 32 + (low >>> 0);
+  return low >= 0 && view.getUint16(at + 4, true) === 0 ? low : get48(at);
 };
 
 const set48 = (at: number, value: number): void => {
@@ -139,9 +141,9 @@ export const writeRoot = (root: Root): Buffer => {
   view.setInt32(56, hashed.seedHigh, true);
   set48(EARLIEST_EXPIRY_OFFSET, root.earliestExpiry);
   view.setInt32(66, first.number, true);
-  view.setUint16(70, first.count, true);
+  view.setUint16(70, first.count | 0, true);
   view.setInt32(72, last.number, true);
-  view.setUint16(76, last.count, true);
+  view.setUint16(76, last.count | 0, true);
   return encoded;
 };
 
@@ -195,10 +197,10 @@ export const readRoot = (source: Uint8Array, start: number, root: Root): Root =>
   root.content = source[start + ROOT_CONTENT_OFFSET] as PageContent;
   root.encoding = source[start + ROOT_ENCODING_OFFSET]!;
   copyBytes(source, start, start + rootBytes(root.content), encoded, 0);
-  root.count = get48(0);
+  root.count = getCount(0);
   root.version = get48(6);
   root.origin = get48(12);
-  hashed.bytes = get48(22);
+  hashed.bytes = getCount(22);
   hashed.pageCount = view.getInt32(28, true);
   ordered.given = view.getInt32(32, true);
   ordered.free = view.getInt32(36, true);
