@@ -11,5 +11,5 @@ export function assemble(name: string): string {
 }
 
 if (import.meta.main)
-  for (const name of ["lz4", "word-loops"])
+  for (const name of ["lz4", "word-loops", "vector-loops"])
     writeFileSync(join(FOLDER, `${name}-binary.json`), `"${assemble(name)}"\n`);

@@ -22,6 +22,15 @@ export const compareBytes = (
   return 0;
 };
 
+const bufferCompare = Buffer.prototype.compare;
+const LOOPED_COMPARISON_MAX = 64;
+
+/** As compareBytes(), for ranges that may have a long common start. */
+export const compareLongBytes: typeof compareBytes = (a, aStart, b, bStart, length) =>
+  length > LOOPED_COMPARISON_MAX
+    ? bufferCompare.call(a, b, bStart, bStart + length, aStart, aStart + length)
+    : compareBytes(a, aStart, b, bStart, length);
+
 /** Whether the two ranges hold the same bytes. */
 export const equalBytes = (
   a: Uint8Array,
@@ -107,6 +116,13 @@ export const copyFewBytes = (
   else
     for (let at = start >>> 0, toAt = toStart >>> 0, stop = end >>> 0; at < stop; at++)
       to[toAt++] = from[at]!;
+};
+
+/** Returns a copy of bytes[start, end), in half the time that the copy of a view takes. */
+export const bufferOf = (bytes: Uint8Array, start: number, end: number): Buffer => {
+  const copy = Buffer.allocUnsafe(end - start);
+  copyFewBytes(bytes, start, end, copy, 0);
+  return copy;
 };
 
 const bufferText = Buffer.prototype.toString;

@@ -1,5 +1,5 @@
 /**
- * The loops of bitmaps and HyperLogLogs, by word-loops.wat: JavaScript has no fast words of 64 bits.
+ * The loops of bitmaps and HyperLogLogs, by word-loops.wat and vector-loops.wat: JavaScript has no fast words of 64 bits.
  *
  * Each function copies its operands into the instance, counts its work, and leaves no state there. An operand has at most
  * OPERAND_BYTES_MAX. Sextets are numbers of six bits, packed with the lowest bit first.
@@ -7,6 +7,7 @@
 import { assert } from "../assert.ts";
 import { countBytes } from "../progress.ts";
 import { copyFewBytes } from "./bytes.ts";
+import vectorBinary from "./vector-loops-binary.json" with { type: "json" };
 import binary from "./word-loops-binary.json" with { type: "json" };
 
 /** A chunk of a string fits. */
@@ -46,8 +47,12 @@ interface Loops extends LoopExports {
 let loaded: Loops | undefined;
 
 function load(): Loops {
-  const module = new WebAssembly.Module(Buffer.from(binary, "base64"));
-  const functions = new WebAssembly.Instance(module).exports as unknown as LoopExports;
+  const instantiate = (bytes: Buffer<ArrayBuffer>, imports = {}) =>
+    new WebAssembly.Instance(new WebAssembly.Module(bytes), imports).exports;
+  const words = instantiate(Buffer.from(binary, "base64"));
+  const vectors = Buffer.from(vectorBinary, "base64");
+  const faster = WebAssembly.validate(vectors) ? instantiate(vectors, { words }) : {};
+  const functions = { ...words, ...faster } as unknown as LoopExports;
   const { buffer } = functions.memory;
   return {
     ...functions,

@@ -1,7 +1,7 @@
 ;; Loops over words of 64 bits, for word-loops.ts. `npm run assemble` makes word-loops-binary.json of this file.
 ;;
 ;; The input starts at address 0, and a second operand at 0x8040. A loop may touch up to 32 bytes after its end.
-;; There is no SIMD: some processors lack it, and bitmaps and HyperLogLogs have to work on those.
+;; These loops work on any processor. Where there is SIMD, vector-loops.wat replaces some of them.
 (module
   (memory (export "memory") 2 2)
 

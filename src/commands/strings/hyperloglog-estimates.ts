@@ -1,47 +1,20 @@
-/**
- * The estimates of the HyperLogLogs that were counted last. Redis stores an estimate in its value, but PFCOUNT of dkv writes nothing.
- *
- * An entry has a copy of the value, and holds only for the same bytes. So no write, rollback or collision of hashes makes it wrong.
- */
-import { DENSE_BYTES, type HyperLogLog } from "./hyperloglog-registers.ts";
+import type { HyperLogLog } from "./hyperloglog-registers.ts";
 
-/** The copies take up to 0.8 MB. */
-const ENTRIES_MAX = 64;
-
-interface Entry {
-  readonly copy: Buffer;
-  length: number;
-  estimate: bigint | undefined;
-}
+/** They take about 0.5 MB. */
+export const ESTIMATES_MAX = 4096;
 
 export class RecentEstimates {
-  /** By the hash of the key, oldest first. */
-  readonly #entries = new Map<number, Entry>();
+  /** By the hash of the key. */
+  readonly #entries = new Map<number, { checksum: bigint; estimate: bigint | undefined }>();
 
   /** Returns value.estimate(). */
   estimate(keyHash: number, value: HyperLogLog): bigint | undefined {
-    const { bytes } = value;
-    if (bytes.length > DENSE_BYTES) return value.estimate();
-    const entry = this.#entries.get(keyHash) ?? this.#add(keyHash);
-    if (bytes.compare(entry.copy, 0, entry.length) !== 0) {
-      entry.estimate = value.estimate();
-      entry.length = bytes.copy(entry.copy);
-    }
-    return entry.estimate;
-  }
-
-  #add(keyHash: number): Entry {
-    const entry =
-      this.#entries.size < ENTRIES_MAX
-        ? { copy: Buffer.alloc(DENSE_BYTES), length: 0, estimate: undefined }
-        : this.#takeOldest();
-    this.#entries.set(keyHash, entry);
-    return entry;
-  }
-
-  #takeOldest(): Entry {
-    const [keyHash, entry] = this.#entries.entries().next().value!;
-    this.#entries.delete(keyHash);
-    return entry;
+    const checksum = Bun.hash.xxHash3(value.bytes);
+    const known = this.#entries.get(keyHash);
+    if (known?.checksum === checksum) return known.estimate;
+    if (known === undefined && this.#entries.size === ESTIMATES_MAX) this.#entries.clear();
+    const estimate = value.estimate();
+    this.#entries.set(keyHash, { checksum, estimate });
+    return estimate;
   }
 }

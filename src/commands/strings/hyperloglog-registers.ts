@@ -15,7 +15,7 @@
  *   1vvvvvxx            VAL    x + 1 registers of v + 1
  */
 
-import { wordAt } from "../../base/bytes/bytes.ts";
+import { copyFewBytes, wordAt } from "../../base/bytes/bytes.ts";
 import {
   histogramOf,
   murmurHash,
@@ -61,20 +61,23 @@ const valueIn = (opcode: number): number => ((opcode >> 2) & 0x1f) + 1;
 const valueRun = (opcode: number): number => (opcode & 3) + 1;
 const valueOpcode = (value: number, run: number): number => 0x80 | ((value - 1) << 2) | (run - 1);
 
-const zeros = (run: number): number[] => {
-  if (run === 0) return [];
-  return run > ZERO_MAX ? [0x40 | ((run - 1) >> 8), (run - 1) & 0xff] : [run - 1];
-};
+/** The opcodes that replace one: a run before the raised register, that register, and a run after it. */
+const replacement = Buffer.alloc(5);
 
-const values = (value: number, run: number): number[] =>
-  run === 0 ? [] : [valueOpcode(value, run)];
+/** Writes the opcode of a run at target[at], unless the run is empty. Returns its end. */
+const writeRun = (target: Buffer, at: number, value: number, run: number): number => {
+  if (run === 0) return at;
+  if (run > ZERO_MAX) return target.writeUInt16BE(0x4000 | (run - 1), at);
+  target[at] = value === 0 ? run - 1 : valueOpcode(value, run);
+  return at + 1;
+};
 
 const runAt = (bytes: Buffer, at: number): number => {
   const opcode = bytes[at]!;
-  if (isValue(opcode)) return valueRun(opcode);
-  return isXzero(opcode) ? (((opcode & 0x3f) << 8) | bytes[at + 1]!) + 1 : (opcode & 0x3f) + 1;
+  if (isXzero(opcode)) return (((opcode & 0x3f) << 8) | bytes[at + 1]!) + 1;
+  // VAL has four bits less than ZERO. A branch between them would often be mispredicted.
+  return (opcode & (0x3f >> ((opcode >> 7) << 2))) + 1;
 };
-
 const lengthAt = (bytes: Buffer, at: number): number => (isXzero(bytes[at]!) ? 2 : 1);
 
 export class HyperLogLog {
@@ -87,13 +90,11 @@ export class HyperLogLog {
   }
 
   static empty(sparseBytesMax: number): HyperLogLog {
-    const header = Buffer.alloc(HEADER_BYTES);
-    MAGIC.copy(header);
-    header[4] = SPARSE;
-    return new HyperLogLog(
-      Buffer.concat([header, Buffer.from(zeros(REGISTER_COUNT))]),
-      sparseBytesMax,
-    );
+    const bytes = Buffer.alloc(HEADER_BYTES + 2);
+    MAGIC.copy(bytes);
+    bytes[4] = SPARSE;
+    writeRun(bytes, HEADER_BYTES, 0, REGISTER_COUNT);
+    return new HyperLogLog(bytes, sparseBytesMax);
   }
 
   /** Returns undefined if the value is not a HyperLogLog. Takes over `bytes` without a copy. */
@@ -127,9 +128,11 @@ export class HyperLogLog {
 
   /** Takes over all registers. Returns false if the value is damaged. REQUIRES: none is lower than this value's. */
   raiseAll(registers: Uint8Array): boolean {
-    for (let index = 0; index < REGISTER_COUNT && !this.isDense; index++)
-      if (registers[index] !== 0 && this.#raise(index, registers[index]!) === undefined)
-        return false;
+    for (let index = 0; index < REGISTER_COUNT; index++) {
+      if (registers[index] === 0) continue;
+      if (this.isDense) break;
+      if (this.#raise(index, registers[index]!) === undefined) return false;
+    }
     if (this.isDense) packSextets(registers, this.bytes, HEADER_BYTES);
     return true;
   }
@@ -164,16 +167,25 @@ export class HyperLogLog {
     const run = runAt(bytes, at);
     const old = isValue(opcode) ? valueIn(opcode) : 0;
     if (old >= value) return false;
-    const filler = (count: number) => (old === 0 ? zeros(count) : values(old, count));
-    const behind = first + run - 1 - index;
-    const opcodes = [...filler(index - first), valueOpcode(value, 1), ...filler(behind)];
-    const grown = opcodes.length - lengthAt(bytes, at);
+    const valueEnd = writeRun(replacement, writeRun(replacement, 0, old, index - first), value, 1);
+    const size = writeRun(replacement, valueEnd, old, first + run - 1 - index);
+    const grown = size - lengthAt(bytes, at);
     if (grown > 0 && bytes.length + grown > this.#sparseBytesMax) return "too large";
-    const rest = bytes.subarray(at + lengthAt(bytes, at));
-    this.bytes = Buffer.concat([bytes.subarray(0, at), Buffer.from(opcodes), rest]);
+    this.#resize(at, lengthAt(bytes, at), size);
+    copyFewBytes(replacement, 0, size, this.bytes, at);
     this.#join(before);
     this.cached = undefined;
     return true;
+  }
+
+  /** Replaces `oldSize` bytes at `at` with `size` bytes, which the caller writes. */
+  #resize(at: number, oldSize: number, size: number): void {
+    const { bytes } = this;
+    // A damaged value may end within an opcode.
+    const rest = Math.min(at + oldSize, bytes.length);
+    this.bytes = Buffer.allocUnsafe(at + size + bytes.length - rest);
+    bytes.copy(this.bytes, 0, 0, at);
+    bytes.copy(this.bytes, at + size, rest);
   }
 
   /** Joins neighbouring runs of one value. */
@@ -181,7 +193,8 @@ export class HyperLogLog {
     let at = from;
     for (let left = JOINED_OPCODES; left > 0 && at < this.bytes.length; left--) {
       const { bytes } = this;
-      const [opcode, next] = [bytes[at]!, bytes[at + 1] ?? 0];
+      const opcode = bytes[at]!;
+      const next = at + 1 < bytes.length ? bytes[at + 1]! : 0;
       const run = valueRun(opcode) + valueRun(next);
       const joins =
         isValue(opcode) &&
@@ -193,7 +206,7 @@ export class HyperLogLog {
         continue;
       }
       bytes[at + 1] = valueOpcode(valueIn(opcode), run);
-      this.bytes = Buffer.concat([bytes.subarray(0, at), bytes.subarray(at + 1)]);
+      this.#resize(at, 1, 0);
     }
   }
 

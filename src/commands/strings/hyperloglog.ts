@@ -1,7 +1,7 @@
 /** PFADD, PFCOUNT and PFMERGE (https://redis.io/docs/latest/commands/?group=hyperloglog). */
 
 import { CommandError } from "../../base/reply-errors.ts";
-import type { CommandContext, Handlers } from "../../execution/handler.ts";
+import type { CommandContext, HandlerResult, Handlers } from "../../execution/handler.ts";
 import type { Steps } from "../../store/jobs/job.ts";
 import type { Strings } from "../../store/types/strings/strings.ts";
 import { collectionKeysFit, reselect, selectCollection } from "../shared/collection-arguments.ts";
@@ -26,10 +26,21 @@ const copyToScratch = (strings: Strings): Buffer => {
   return scratch.subarray(0, length);
 };
 
-/** Returns the selected key's value, which is valid until the next call; undefined if the key does not exist. */
-const currentValue = ({ store }: CommandContext): HyperLogLog | undefined => {
+/** Returns the selected key's value; undefined if there is none. Only a value to change is a copy, valid until the next call. */
+const currentValue = (
+  { store }: CommandContext,
+  use: "read" | "change",
+): HyperLogLog | undefined => {
   if (!store.find()) return undefined;
-  const value = HyperLogLog.read(copyToScratch(store.strings), SPARSE_BYTES_MAX);
+  const {
+    strings,
+    found: { bytes, valueStart, valueEnd },
+  } = store;
+  const stored =
+    use === "read" && strings.isInline
+      ? Buffer.from(bytes.buffer, bytes.byteOffset + valueStart, valueEnd - valueStart)
+      : copyToScratch(strings);
+  const value = HyperLogLog.read(stored, SPARSE_BYTES_MAX);
   if (value === undefined) throw NOT_ONE;
   return value;
 };
@@ -42,7 +53,7 @@ const save = ({ store }: CommandContext, { bytes }: HyperLogLog): void => {
 const pfadd = (context: CommandContext): void => {
   if (!selectCollection(context, 1)) return;
   const { request, reply } = context;
-  const old = currentValue(context);
+  const old = currentValue(context, "change");
   const value = old ?? HyperLogLog.empty(SPARSE_BYTES_MAX);
   let isChanged = old === undefined;
   for (let index = 2; index < request.count; index++) {
@@ -68,7 +79,7 @@ function* mergedRegisters(
   for (let index = 1; index < context.request.count; index++) {
     if (index % STEP_KEYS === 0) yield;
     reselect(context, index);
-    const value = currentValue(context);
+    const value = currentValue(context, "read");
     if (value === undefined) continue;
     isDense ||= value.isDense;
     if (!value.mergeInto(merged)) throw DAMAGED;
@@ -76,15 +87,16 @@ function* mergedRegisters(
   return { merged, isDense };
 }
 
-function* pfcount(context: CommandContext): Steps {
+function* countUnion(context: CommandContext): Steps {
+  context.reply.bigInteger(estimateOf((yield* mergedRegisters(context)).merged));
+}
+
+function pfcount(context: CommandContext): HandlerResult {
   const { store, request, reply } = context;
   if (!collectionKeysFit(context, 1, request.count)) return;
-  if (request.count > 2) {
-    reply.bigInteger(estimateOf((yield* mergedRegisters(context)).merged));
-    return;
-  }
+  if (request.count > 2) return countUnion(context);
   reselect(context, 1);
-  const value = currentValue(context);
+  const value = currentValue(context, "read");
   if (value === undefined) {
     reply.integer(0);
     return;
@@ -99,7 +111,7 @@ function* pfmerge(context: CommandContext): Steps {
   if (!collectionKeysFit(context, 1, request.count)) return;
   const { merged, isDense } = yield* mergedRegisters(context);
   reselect(context, 1);
-  const old = currentValue(context);
+  const old = currentValue(context, "change");
   const value = old ?? HyperLogLog.empty(SPARSE_BYTES_MAX);
   if (isDense && !value.makeDense()) throw DAMAGED;
   if (!value.raiseAll(merged)) throw DAMAGED;

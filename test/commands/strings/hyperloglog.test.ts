@@ -1,5 +1,8 @@
 import { expect, spyOn, test } from "bun:test";
-import { RecentEstimates } from "../../../src/commands/strings/hyperloglog-estimates.ts";
+import {
+  ESTIMATES_MAX,
+  RecentEstimates,
+} from "../../../src/commands/strings/hyperloglog-estimates.ts";
 import { HyperLogLog, rankOfHash } from "../../../src/commands/strings/hyperloglog-registers.ts";
 
 function denseOf(count: number): HyperLogLog {
@@ -24,14 +27,14 @@ test("RecentEstimates computes again only for other bytes", () => {
   expect(computed).toHaveBeenCalledTimes(3);
 });
 
-test("RecentEstimates forgets the oldest of 65 keys", () => {
-  const estimates = new RecentEstimates();
-  for (let key = 1; key <= 65; key++) estimates.estimate(key, denseOf(key));
+test("RecentEstimates keeps thousands of keys, and no more", () => {
+  const [estimates, value] = [new RecentEstimates(), denseOf(2)];
+  for (let key = 1; key <= ESTIMATES_MAX; key++) estimates.estimate(key, value);
   using computed = spyOn(HyperLogLog.prototype, "estimate");
-  expect(estimates.estimate(2, denseOf(2))).toBe(2n);
+  expect(estimates.estimate(1, value)).toBe(2n);
   expect(computed).toHaveBeenCalledTimes(0);
-  expect(estimates.estimate(1, denseOf(1))).toBe(1n);
-  expect(computed).toHaveBeenCalledTimes(1);
+  for (const key of [0, 1]) estimates.estimate(key, value);
+  expect(computed).toHaveBeenCalledTimes(2);
 });
 
 test("RecentEstimates does not take the start of a long sparse value for that value", () => {
