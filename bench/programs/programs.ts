@@ -44,7 +44,7 @@ const RATE_RATIO_MIN = 0.9;
 const NAMES = Object.keys(PROGRAMS);
 const PARTS = ["standalone", "three"];
 const RUN_SIZES = {
-  full: { rounds: 5, seconds: 1.5, warmSeconds: 8 },
+  full: { rounds: 5, seconds: 1.5, warmSeconds: 45 },
   quick: { rounds: 3, seconds: 0.7, warmSeconds: 3 },
   smoke: { rounds: 1, seconds: 0.05, warmSeconds: 0.05 },
 };
@@ -152,7 +152,9 @@ async function compare(
     const turns = Array.from({ length: settings.connections }, () => 0);
     sides.push({ deployment, program: await open(port), turns, rounds: [] });
   }
-  for (const side of sides) await sample(side, settings.warmSeconds);
+  // A peer compiles nothing.
+  const isPeer = (side: Side) => settings.peer !== "none" && side === sides.at(-1);
+  for (const side of sides) await sample(side, settings.warmSeconds / (isPeer(side) ? 10 : 1));
   for (let round = 0; round < settings.rounds; round++)
     for (const side of inTurn(sides, round)) side.rounds.push(await sample(side, settings.seconds));
   for (const { program } of sides) await program.close();

@@ -50,6 +50,8 @@ export class Writer {
   #awakeSinceMs: number;
   #phase: WriterPhase = "starting";
   readonly #peers = new Map<string, Progress>();
+  /** The documents that the peers come from. */
+  #followed: readonly SetState[] = [];
   #round = 0;
   /** Readers that wait for a round. */
   #confirmations: { token: number; round: number }[] = [];
@@ -252,6 +254,8 @@ export class Writer {
   #followDocument(nowMs: number): void {
     const { log, nodeId } = this.#context;
     const documents = [this.#document(), this.#context.register.proposed ?? this.#document()];
+    if (documents.every((each, at) => each === this.#followed[at])) return;
+    this.#followed = documents;
     const nodes = new Set<string>();
     for (const { members, learners } of documents)
       for (const each of [...members, ...learners]) nodes.add(each.nodeId);
