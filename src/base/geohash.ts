@@ -94,7 +94,7 @@ export const placeOf = (score: number): Place => {
 
 /** Returns the text of geohash.org for a place. Its latitudes go up to 90, those of scores do not. */
 export const nameOf = (score: number): string => {
-  const bits = interleaved(neighbour(cellOf(placeOf(score), STEP_MAX, 90), 0, 0));
+  const bits = interleaved(cellOf(placeOf(score), STEP_MAX, 90));
   return Array.from({ length: NAME_LENGTH }, (_, index) => {
     // The last character has no bits left.
     const rest = 2 * STEP_MAX - 5 * (index + 1);
@@ -135,6 +135,8 @@ export const distanceWithin = (shape: Shape, place: Place): number | undefined =
   if (shape.outline !== undefined)
     return shape.outline.has(place) ? distanceOf(center, place) : undefined;
   if (radius !== undefined) {
+    // This needs no sine. The margin leaves the places at the edge to the exact formula.
+    if (latitudeDistance(place.latitude, center.latitude) > radius + 1) return undefined;
     const distance = distanceOf(center, place);
     return distance > radius ? undefined : distance;
   }

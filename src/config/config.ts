@@ -263,6 +263,7 @@ export class Config {
 
   /** CONFIG GET: names and values for patterns in any case; each once, like Redis. */
   match(patterns: readonly string[]): [string, string][] {
+    if (patterns.length === 0) return [];
     const globs = patterns.map((pattern) => pattern.toLowerCase());
     return ALL_NAMES.filter((name) => globs.some((glob) => matchesGlob(glob, name))).map((name) => [
       name,

@@ -76,4 +76,10 @@ export class ByteReader {
   }
 }
 
-export const textOf = (value: number | bigint): Buffer => Buffer.from(`${value}`, "latin1");
+const SMALL_TEXTS = Array.from({ length: 128 }, (_, value) => Buffer.from(`${value}`, "latin1"));
+
+/** The caller must not change the result. */
+export const textOf = (value: number | bigint): Buffer =>
+  value >= 0 && value < SMALL_TEXTS.length
+    ? SMALL_TEXTS[Number(value)]!
+    : Buffer.from(`${value}`, "latin1");

@@ -119,7 +119,7 @@ export class ListpackWriter {
   }
 
   #writeString(text: Uint8Array, from: number, to: number): void {
-    const length = to - from;
+    const length = (to - from) >>> 0;
     if (length < 64) this.#byte(0x80 | length);
     else if (length < 4096) {
       this.#byte(0xe0 | (length >>> 8));

@@ -15,7 +15,7 @@
  */
 
 import { STREAM_NAME_BYTES_MAX } from "../base/record/record.ts";
-import { exactlyIntegerAt } from "../base/text/integer.ts";
+import { exactInteger } from "../base/text/integer.ts";
 import { BeyondLimit, ensure } from "./byte-reader.ts";
 import { readListpack } from "./listpack.ts";
 import { type RdbReader, RdbType } from "./rdb-reader.ts";
@@ -106,21 +106,21 @@ function* unpackNode(base: Buffer, listpack: Buffer): Generator<StreamPart> {
     ensure(done !== true);
     return value;
   };
-  const integer = (): bigint => {
+  const integer = (): number | bigint => {
     const digits = text();
-    const value = exactlyIntegerAt(digits, 0, digits.length);
+    const value = exactInteger(digits, 0, digits.length);
     ensure(value !== undefined);
     return value;
   };
-  const count = integer() + integer();
+  const count = BigInt(integer()) + BigInt(integer());
   const shared = several(Number(integer()), text);
-  ensure(integer() === 0n);
+  ensure(integer() === 0);
   if (count <= 0) yield passed(shared);
   for (let index = 0; index < count; index++) {
     const flags = Number(integer());
     const id = Buffer.allocUnsafe(ID_BYTES);
     for (const at of ID_PARTS)
-      id.writeBigUInt64BE(BigInt.asUintN(64, base.readBigUInt64BE(at) + integer()), at);
+      id.writeBigUInt64BE(BigInt.asUintN(64, base.readBigUInt64BE(at) + BigInt(integer())), at);
     const isSame = (flags & StreamEntryFlag.SAME_FIELDS) !== 0;
     const strings = isSame
       ? shared.flatMap((field) => [field, text()])

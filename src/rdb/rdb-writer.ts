@@ -122,7 +122,7 @@ export class RdbWriter {
   raw(bytes: Uint8Array, from = 0, to = bytes.length): void {
     this.#reserve(to - from);
     copyFewBytes(bytes, from, to, this.#buffer, this.#length);
-    this.#length += to - from;
+    this.#length += (to - from) >>> 0;
   }
 
   text(text: Uint8Array, from = 0, to = text.length): void {

@@ -3,24 +3,22 @@
  * (https://redis.io/docs/latest/develop/reference/protocol-spec/).
  *
  * Hot: a reply costs a few stores into the buffer; no object is made per reply. Buffers come from a pool and
- * go back once their bytes have left, so an idle connection holds none. The pool keeps long ones too: a new one costs a
- * page fault for every 4 KiB, more than all that is copied into it.
+ * go back once their bytes have left, so an idle connection holds none.
  */
 
 import { assert } from "../base/assert.ts";
 import { copyFewBytes } from "../base/bytes/bytes.ts";
+import {
+  giveBuffer,
+  POOLED_BYTES,
+  POOLED_BYTES_MAX,
+  takeBuffer,
+} from "../base/memory/buffer-pool.ts";
 import { releasePages } from "../base/memory/memory-pages.ts";
 import { ObjectPool } from "../base/memory/object-pool.ts";
-import { freeBuffer, moveBytes, newSpareList } from "../base/memory/slab-pool.ts";
+import { freeBuffer, moveBytes } from "../base/memory/slab-pool.ts";
 import { countBytes } from "../base/progress.ts";
 
-/** The smallest buffer of the pool; each class is twice as large as the one before. */
-const POOLED_BYTES = 16 * 1024;
-const POOLED_CLASSES = 5;
-const POOLED_BYTES_MAX = POOLED_BYTES << (POOLED_CLASSES - 1);
-/** Bytes kept of the smallest class, which every connection uses, and of each of the others. */
-const KEPT_BYTES_MAX = 4 * 1024 * 1024;
-const KEPT_LARGER_BYTES_MAX = 2 * 1024 * 1024;
 /** A longer buffer gets all that the guard admits: memory counts once it is written, and each move holds the reply twice. */
 const DOUBLED_BYTES_MAX = 2 * 1024 * 1024;
 /** Shorter pieces are copied. */
@@ -41,29 +39,6 @@ const ASTERISK = 0x2a;
 const PLUS = 0x2b;
 const MINUS = 0x2d;
 const UNSAFE_IN_ERRORS = /[\r\n\u0100-\uffff]/;
-
-const pool: Buffer[][] = Array.from({ length: POOLED_CLASSES }, () => newSpareList());
-
-/** The class of the smallest pooled buffer that holds so many bytes. REQUIRES: bytes <= POOLED_BYTES_MAX. */
-const classOf = (bytes: number): number =>
-  bytes <= POOLED_BYTES ? 0 : 32 - Math.clz32((bytes - 1) / POOLED_BYTES);
-
-const takeBuffer = (bytes: number): Buffer => {
-  const index = classOf(bytes);
-  return pool[index]!.pop() ?? Buffer.allocUnsafeSlow(POOLED_BYTES << index);
-};
-
-const giveBuffer = (buffer: Buffer): void => {
-  const bytes = buffer.length;
-  // consume() may have left a view.
-  if (bytes > POOLED_BYTES_MAX) freeBuffer(new Uint8Array(buffer.buffer));
-  if (bytes === 0 || bytes > POOLED_BYTES_MAX) return;
-  const index = classOf(bytes);
-  if (POOLED_BYTES << index !== bytes) return;
-  const keptMax = index === 0 ? KEPT_BYTES_MAX : KEPT_LARGER_BYTES_MAX;
-  if (pool[index]!.length * bytes < keptMax) pool[index]!.push(buffer);
-  else freeBuffer(buffer);
-};
 
 /** A reply encoded once, for replies that never change: `OK`, error words. */
 export const encodeReply = (text: string): Buffer => Buffer.from(text, "latin1");

@@ -26,6 +26,9 @@ import { BATCH_REQUESTS } from "./session/session-runner.ts";
 import type { SessionHost } from "./session/session-state.ts";
 import type { Spiller } from "./session/spiller.ts";
 
+/** A longer first argument is rather a script or a message, and its hash would be wasted. */
+const WARMED_KEY_BYTES_MAX = 128;
+
 /** Number of sessions whose replies are sent together. */
 const SENT_TOGETHER = 8;
 const LONE_LEAD = 4;
@@ -205,7 +208,7 @@ export class BatchHost implements SessionHost {
         words > 3 && ends[1]! - starts[1]! === 40 && ends[0]! - starts[0]! === 7 && starts[3]! >= 0
           ? 3
           : 1;
-      keys.add(starts[at]!, ends[at]!);
+      if (ends[at]! - starts[at]! <= WARMED_KEY_BYTES_MAX) keys.add(starts[at]!, ends[at]!);
     }
     if (this.server.store.warmBatch(keys)) this.#warmPages(count);
   }

@@ -12,7 +12,7 @@
  */
 
 import { assert } from "../base/assert.ts";
-import { latin1Of } from "../base/bytes/bytes.ts";
+import { bufferOf, latin1Of } from "../base/bytes/bytes.ts";
 import { StoreFault } from "../base/errors.ts";
 import type { MemoryAccount } from "../base/memory/memory-account.ts";
 import { RecordType } from "../base/record/record.ts";
@@ -355,7 +355,7 @@ export class Store {
 
   /** `work` holds the results of prepare() from earlier runs of this unit. */
   beginUnit(work: UnitWork, isWriteCommand = false): void {
-    this.#records.isWriteCommand = isWriteCommand;
+    this.#records.isWriteCommand = this.#records.replacesStrings = isWriteCommand;
     this.#records.refusal = undefined;
     this.work = work;
     work.rewind();
@@ -520,7 +520,7 @@ export class Store {
   /** Copies the found collection, which is one page, with its expiry to a key of a space, and selects both. */
   copyPacked(key: Buffer, space: number): void {
     const { type, expiry, bytes, valueStart, valueEnd } = this.found;
-    const value = Buffer.from(bytes.subarray(valueStart, valueEnd));
+    const value = bufferOf(bytes, valueStart, valueEnd);
     this.space = space;
     this.select(key, 0, key.length);
     this.#records.append(type, 0, value, 0, value.length, expiry);

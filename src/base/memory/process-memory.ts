@@ -56,8 +56,8 @@ const KIB = 1024;
 
 /** A field of /proc/self/status in bytes. */
 function field(status: string, name: string): number | undefined {
-  const match = new RegExp(`^${name}:\\s+(\\d+) kB$`, "m").exec(status);
-  return match === null ? undefined : Number(match[1]) * KIB;
+  const at = status.indexOf(`\n${name}:`);
+  return at < 0 ? undefined : Number.parseInt(status.slice(at + name.length + 2), 10) * KIB;
 }
 
 /**
@@ -108,7 +108,7 @@ export class SystemProcessMemory implements ProcessMemory {
 
   #readNow(): MemoryReading {
     const { rss, heapUsed } = process.memoryUsage();
-    const status = fs.existsSync(STATUS) ? fs.readFileSync(STATUS, "latin1") : "";
+    const status = this.#pages === undefined ? "" : fs.readFileSync(STATUS, "latin1");
     const residentBytes = field(status, "VmRSS") ?? rss;
     // Shared mappings without a file (arenas are such) count as RssShmem.
     const anonymousBytes = field(status, "RssAnon");

@@ -17,9 +17,11 @@ const RELEASED_BYTES_MIN = 2 << 20;
 
 /** Frees the memory of a buffer at once instead of at the next collection. REQUIRES: nothing uses the buffer any more. */
 export function freeBuffer(view: ArrayBufferView, bytesMin = FREED_BYTES_MIN): void {
+  // Reading `buffer` of a short view allocates one.
+  if (view.byteLength < bytesMin) return;
   const memory = view.buffer;
   const isOwn = memory instanceof ArrayBuffer && memory.byteLength === view.byteLength;
-  if (!isOwn || view.byteLength < bytesMin) return;
+  if (!isOwn) return;
   if (view.byteLength >= RELEASED_BYTES_MIN) releasePages(new Uint8Array(memory));
   memory.transfer(0);
 }

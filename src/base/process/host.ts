@@ -38,11 +38,6 @@ const TIMED_BOOT_ID = /^00000000-0000-8000-8000-([0-9a-f]{12})$/;
 const BOOT_SECONDS_APART_MAX = 5;
 /** Of no use without the name of an interface, or given only where there was no other address. */
 const LINK_LOCAL = /^(fe[89ab][0-9a-f]:|169\.254\.)/i;
-/** The kernel's unit in /proc. */
-const TICK_MICROS = 10_000;
-/** Fields of /proc/<pid>/stat behind the name in parentheses. */
-const USER_TICKS = 11;
-const SYSTEM_TICKS = 12;
 
 /**
  * Whether the system's boot id is a file of the container, as LXC makes one for each start of it. A container that is
@@ -97,23 +92,13 @@ export class SystemHost implements Host {
   }
 
   cpu(): CpuReading {
+    const main = process.threadCpuUsage();
     const { user, system } = process.cpuUsage();
-    const stat = `/proc/self/task/${this.pid}/stat`;
-    if (!fs.existsSync(stat)) {
-      return {
-        userMicros: user,
-        systemMicros: system,
-        mainUserMicros: user,
-        mainSystemMicros: system,
-      };
-    }
-    const text = fs.readFileSync(stat, "latin1");
-    const fields = text.slice(text.lastIndexOf(")") + 2).split(" ");
     return {
       userMicros: user,
       systemMicros: system,
-      mainUserMicros: Number(fields[USER_TICKS]) * TICK_MICROS,
-      mainSystemMicros: Number(fields[SYSTEM_TICKS]) * TICK_MICROS,
+      mainUserMicros: main.user,
+      mainSystemMicros: main.system,
     };
   }
 }

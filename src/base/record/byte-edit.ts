@@ -10,7 +10,7 @@
  *
  * Hot: allocates nothing.
  */
-import { copyFewBytes } from "../bytes/bytes.ts";
+import { compareLongBytes, copyFewBytes } from "../bytes/bytes.ts";
 import { readVarint, varintEnd, writeVarint } from "../bytes/varint.ts";
 import { guardOf, type PatchEntries, PatchOp } from "./patch.ts";
 import { CHUNK_BYTES } from "./record.ts";
@@ -18,8 +18,8 @@ import { CHUNK_BYTES } from "./record.ts";
 /** The length of an entry has two bytes. */
 export const EDIT_BYTES_MAX = 16_000;
 const RANGE_HEAD_BYTES_MAX = 6;
-/** Equal bytes are skipped by native comparisons of this length. */
-const COMPARED_BYTES = 512;
+/** Equal bytes are skipped by native comparisons of these lengths. */
+const COMPARED_BYTES = [2048, 256];
 
 interface Value {
   readonly bytes: Uint8Array;
@@ -72,13 +72,12 @@ export const applyEdit = (
   }
 };
 
-const { compare } = Buffer.prototype;
-
 /** Returns how many of `size` bytes are equal before the first difference. */
 const countEqual = (a: Uint8Array, aAt: number, b: Uint8Array, bAt: number, size: number) => {
   let count = 0;
-  for (let next = COMPARED_BYTES; next <= size; count = next, next += COMPARED_BYTES)
-    if (compare.call(a, b, bAt + count, bAt + next, aAt + count, aAt + next) !== 0) break;
+  for (const step of COMPARED_BYTES)
+    while (count + step <= size && compareLongBytes(a, aAt + count, b, bAt + count, step) === 0)
+      count += step;
   while (count < size && a[aAt + count] === b[bAt + count]) count++;
   return count;
 };

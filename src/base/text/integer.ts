@@ -5,7 +5,7 @@
  *
  * Hot: integerAt.
  */
-import { latin1Of } from "../bytes/bytes.ts";
+import { compareBytes, latin1Of } from "../bytes/bytes.ts";
 
 export const INT64_MAX = 0x7fff_ffff_ffff_ffffn;
 export const INT64_MIN = -0x8000_0000_0000_0000n;
@@ -75,4 +75,21 @@ export const exactInteger = (
   const value = integerAt(bytes, start, end);
   if (Number.isNaN(value)) return undefined;
   return Number.isFinite(value) ? value : exactlyIntegerAt(bytes, start, end);
+};
+
+/** Compares two integers by their texts. Any other text is equal only to itself. */
+// biome-ignore lint/complexity/useMaxParams: hot, and a view of each range costs more than the comparison.
+export const compareIntegers = (
+  a: Uint8Array,
+  aStart: number,
+  aEnd: number,
+  b: Uint8Array,
+  bStart: number,
+  bEnd: number,
+): number => {
+  const isNegative = a[aStart] === MINUS;
+  if (isNegative !== (b[bStart] === MINUS)) return isNegative ? -1 : 1;
+  const length = bEnd - bStart;
+  const order = aEnd - aStart - length || compareBytes(a, aStart, b, bStart, length);
+  return isNegative ? 0 - order : order;
 };

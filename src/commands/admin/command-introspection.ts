@@ -181,7 +181,7 @@ export function replyCommand(reply: IntrospectionReply, isShown = ALL): void {
 
 /** COMMAND COUNT */
 export function replyCommandCount(reply: IntrospectionReply, isShown = ALL): void {
-  reply.integer(TOP_LEVEL_COMMANDS.filter(isShown).length);
+  reply.integer((isShown === ALL ? TOP_LEVEL_COMMANDS : TOP_LEVEL_COMMANDS.filter(isShown)).length);
 }
 
 /** COMMAND INFO [name …] */
@@ -364,10 +364,8 @@ const helps = COMMANDS.filter((spec) => spec.name.endsWith("|help") && !spec.isO
   (spec): [string, Handler] => [spec.name, ({ reply }) => replyHelp(spec.container!, reply)],
 );
 
-const shownBy =
-  ({ server }: CommandContext): IsShown =>
-  (spec) =>
-    server.commandNames.hasOwnName(spec);
+const shownBy = ({ server: { commandNames } }: CommandContext): IsShown =>
+  commandNames.areChanged ? (spec) => commandNames.hasOwnName(spec) : ALL;
 
 function info(context: CommandContext): void {
   if (namesFit(context, 2)) replyCommandInfo(context.request, context.reply, shownBy(context));

@@ -3,7 +3,7 @@
  * its plain form, and waits where that finds nothing (execution/clients/blocked-clients.ts). Within a transaction none waits.
  */
 
-import { isWord, SYNTAX_ERROR } from "../../execution/arguments.ts";
+import { integerArgument, isWord, SYNTAX_ERROR } from "../../execution/arguments.ts";
 import { ElementsMissing } from "../../execution/clients/elements-missing.ts";
 import type { CommandContext, Handler, Handlers } from "../../execution/handler.ts";
 import { WRONG_TYPE } from "../../store/types/collections/collection.ts";
@@ -41,6 +41,8 @@ function wholeMs({ mantissa, exponent }: LongDouble): bigint {
 /** Argument `index`, a number of seconds, in milliseconds; undefined when the error has been replied. */
 function timeoutArgument(context: CommandContext, index: number): number | undefined {
   const { server, store, request, reply } = context;
+  const whole = integerArgument(request, index);
+  if (whole >= 0 && Number.isSafeInteger(whole * 1000)) return whole * 1000;
   const isShort = request.byteLength(index) <= LONG_DOUBLE_TEXT_BYTES_MAX;
   const seconds = isShort ? parseLongDouble(request.latin1(index)) : undefined;
   if (seconds === undefined) {

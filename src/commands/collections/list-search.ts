@@ -52,7 +52,10 @@ class Search {
     const position = rank > 0 ? step : list.count - 1 - step;
     list.show(position);
     const isEqual =
-      list.to - list.from === length && equalBytes(list.bytes, list.from, this.#wanted, 0, length);
+      list.to - list.from === length &&
+      // Names and IDs mostly differ at their end.
+      (length === 0 || list.bytes[list.to - 1] === this.#wanted[length - 1]) &&
+      equalBytes(list.bytes, list.from, this.#wanted, 0, length);
     list.dropShown();
     if (!isEqual || ++this.#matches < Math.abs(rank)) return false;
     if (this.positions.push(position) === countMax) this.to = 0;

@@ -6,8 +6,8 @@ import type { CommandContext } from "../../execution/handler.ts";
 import { NamedBuilder } from "../../store/jobs/builders.ts";
 import { ELEMENT_BYTES } from "../../store/jobs/copy.ts";
 import { DistinctNames, type ScoreMerge } from "../../store/jobs/distinct-names.ts";
-import { type ElementSink, JobElement, KeptElement, Relay } from "../../store/jobs/element.ts";
-import { type Job, NO_OUTLET, type Steps } from "../../store/jobs/job.ts";
+import { type ElementSink, JobElement, Relay } from "../../store/jobs/element.ts";
+import { type Job, type JobLoop, NO_OUTLET, type Steps } from "../../store/jobs/job.ts";
 import { PageContent } from "../../store/types/collections/page.ts";
 import type { MemberSet } from "../../store/types/collections/set.ts";
 import { SortedSet } from "../../store/types/collections/sorted-set.ts";
@@ -16,7 +16,6 @@ import {
   openSource,
   readSource,
   type SourceElements,
-  showElement,
   sourceAt,
 } from "../shared/job-sources.ts";
 import { jobSteps, keyAt, sourcesNamed } from "../shared/long-replies.ts";
@@ -83,63 +82,93 @@ function weighted(
 /** Keeps the sign of −0, which Redis shows in the reply. */
 const zeroIfNaN = (score: number): number => (Number.isNaN(score) ? 0 : score);
 
-/** Returns the member's score, 0 in a set; undefined if it is not there. */
-function scoreIn(elements: SourceElements, { bytes, from, to }: JobElement): number | undefined {
-  if (elements instanceof SortedSet)
-    return elements.select(bytes, from, to) ? elements.score : undefined;
-  return (elements as MemberSet).has(bytes, from, to) ? 0 : undefined;
+/** As in Redis, NaN counts as 0 in the first input only. `aggregate` decides on the others. */
+function totalOf(combination: Combination, scores: Float64Array): number {
+  let total = zeroIfNaN(weighted(combination, 0, scores[0]!));
+  for (let at = 1; at < scores.length; at++)
+    total = combination.aggregate(total, weighted(combination, at, scores[at]!));
+  return total;
 }
 
-/** Passes on the members of an intersection or a difference, `countMax` at most. Returns their number. */
-function* probe(job: Job, combination: Combination, sink: ElementSink, countMax = Infinity) {
-  const { operation, inputs, aggregate } = combination;
-  const lead = leadOf(combination);
-  const shown = new JobElement();
-  const kept = new KeptElement();
-  let opened: SourceElements[] = [];
-  let count = 0;
-  const scoreAt = (at: number, member: JobElement): number | undefined => {
-    if (at < opened.length) return scoreIn(opened[at]!, member);
-    const elements = openSource(job, withKey(inputs[at]!));
-    const score = scoreIn(elements, member);
-    job.parts.collections.giveBack(elements);
-    return score;
-  };
-  const inAll = (member: JobElement): number | undefined => {
-    let total = 0;
-    for (let at = 0; at < inputs.length; at++) {
-      const score = at === lead ? member.score : scoreAt(at, member);
-      if (score === undefined) return undefined;
-      const next = weighted(combination, at, score);
-      // As in Redis, NaN counts as 0 in the first input only. `aggregate` decides on the others.
-      total = at === 0 ? zeroIfNaN(next) : aggregate(total, next);
-    }
-    return total;
-  };
-  const inFirstOnly = (member: JobElement): number | undefined => {
-    for (let at = 1; at < inputs.length; at++)
-      if (scoreAt(at, member) !== undefined) return undefined;
-    return weighted(combination, 0, member.score);
-  };
-  const loop = {
-    from: 0,
-    to: inputs[lead]!.count,
-    isHeavy: inputs.length > OPEN_INPUTS_MAX,
-    open: () => {
-      opened = inputs.slice(0, OPEN_INPUTS_MAX).map((input) => openSource(job, withKey(input)));
-      return opened[lead] ?? openSource(job, withKey(inputs[lead]!));
-    },
-    visit: (elements: SourceElements, index: number) => {
-      const member = kept.keep(showElement(elements, index, shown));
-      const score = operation === "inter" ? inAll(member) : inFirstOnly(member);
-      if (score === undefined) return;
-      member.score = score;
-      sink.add(member);
-      if (++count === countMax) loop.to = 0;
-    },
-  };
+/** Passes on the members of an intersection or a difference, `countMax` at most. */
+class Probe implements JobLoop<SourceElements> {
+  readonly from = 0;
+  to: number;
+  readonly isHeavy: boolean;
+  /** The members that it has passed on. */
+  count = 0;
+  readonly #job: Job;
+  readonly #combination: Combination;
+  readonly #sink: ElementSink;
+  readonly #countMax: number;
+  readonly #lead: number;
+  readonly #isInter: boolean;
+  readonly #member = new JobElement();
+  /** The score of the member in each sorted set. */
+  readonly #scores: Float64Array;
+  #opened: SourceElements[] = [];
+
+  constructor(job: Job, combination: Combination, sink: ElementSink, countMax: number) {
+    const { inputs, operation } = combination;
+    this.#job = job;
+    this.#combination = combination;
+    this.#sink = sink;
+    this.#countMax = countMax;
+    this.#lead = leadOf(combination);
+    this.#isInter = operation === "inter";
+    this.#scores = new Float64Array(inputs.length);
+    this.to = inputs[this.#lead]!.count;
+    this.isHeavy = inputs.length > OPEN_INPUTS_MAX;
+  }
+
+  open(): SourceElements {
+    const count = Math.min(this.#scores.length, OPEN_INPUTS_MAX);
+    this.#opened = [];
+    for (let at = 0; at < count; at++) this.#opened.push(this.#openInput(at));
+    return this.#opened[this.#lead] ?? this.#openInput(this.#lead);
+  }
+
+  #openInput(at: number): SourceElements {
+    return openSource(this.#job, withKey(this.#combination.inputs[at]!));
+  }
+
+  visit(lead: SourceElements, index: number): void {
+    const scores = this.#scores;
+    lead.show(index);
+    const { bytes, from, to } = lead;
+    for (let at = 0; at < scores.length; at++)
+      if (at !== this.#lead && this.#isIn(at, bytes, from, to) !== this.#isInter) return;
+    if (lead instanceof SortedSet) scores[this.#lead] = lead.score;
+    const combination = this.#combination;
+    this.#member.score = this.#isInter
+      ? totalOf(combination, scores)
+      : weighted(combination, 0, scores[0]!);
+    this.#sink.add(this.#member.setName(bytes, from, to));
+    if (++this.count === this.#countMax) this.to = 0;
+  }
+
+  #isIn(at: number, bytes: Uint8Array, from: number, to: number): boolean {
+    const input = at < OPEN_INPUTS_MAX ? this.#opened[at]! : this.#openInput(at);
+    const isSorted = input instanceof SortedSet;
+    const isIn = isSorted
+      ? input.select(bytes, from, to)
+      : (input as MemberSet).has(bytes, from, to);
+    if (isSorted) this.#scores[at] = input.score;
+    if (at >= OPEN_INPUTS_MAX) this.#job.parts.collections.giveBack(input);
+    return isIn;
+  }
+}
+
+/** Returns the number of members. A `countMax` of 0 is no limit. */
+function* probe(
+  job: Job,
+  combination: Combination,
+  sink: ElementSink,
+  countMax = 0,
+): Steps<number> {
+  const loop = new Probe(job, combination, sink, countMax);
   yield* job.each(loop, sink);
-  return count;
+  return loop.count;
 }
 
 /** Passes on the members of all inputs, as often as they occur. */
@@ -189,20 +218,22 @@ export function runCombination<T>(
   });
 }
 
+function* buildResult(job: Job, combination: Combination, content: PageContent) {
+  yield* job.reserve(resultSizeMax(combination) * ELEMENT_BYTES);
+  const isUnion = combination.operation === "union";
+  const builder = new NamedBuilder(job, content, isUnion ? combination.aggregate : undefined);
+  if (isUnion) yield* concatenate(job, combination, builder);
+  else yield* probe(job, combination, builder);
+  return yield* builder.finish();
+}
+
 /** Replaces the key at argument 1 by the result, and replies the number of its members. */
 export function* storeCombination(
   context: CommandContext,
   combination: Combination,
   content: PageContent,
 ): Steps {
-  function* steps(job: Job) {
-    yield* job.reserve(resultSizeMax(combination) * ELEMENT_BYTES);
-    const isUnion = combination.operation === "union";
-    const builder = new NamedBuilder(job, content, isUnion ? combination.aggregate : undefined);
-    if (isUnion) yield* concatenate(job, combination, builder);
-    else yield* probe(job, combination, builder);
-    return yield* builder.finish();
-  }
+  const steps = (job: Job) => buildResult(job, combination, content);
   const built = yield* runCombination(context, combination, steps, keyAt(context, 1));
   built.save(0);
   context.reply.integer(built.count);
@@ -215,6 +246,6 @@ export function* countIntersection(
   limit: number,
 ): Steps {
   const sink = new Relay(NO_OUTLET, () => undefined);
-  const steps = (job: Job) => probe(job, combination, sink, limit || Infinity);
+  const steps = (job: Job) => probe(job, combination, sink, limit);
   context.reply.integer(yield* runCombination(context, combination, steps));
 }

@@ -23,6 +23,8 @@ const NO_KEYS = "ERR numkeys should be greater than 0";
 const TOO_MANY_KEYS = "ERR Number of keys can't be greater than number of args";
 const NEGATIVE_LIMIT = "ERR LIMIT can't be negative";
 
+const NO_SCORE = () => 0;
+
 /** Combines the sets at arguments [first, end). */
 const combinationOf = (
   context: CommandContext,
@@ -31,7 +33,13 @@ const combinationOf = (
   end: number,
 ): Combination => {
   const inputs = inputsAt(context, first, end, [PageContent.SET]);
-  return { operation, inputs, weights: inputs.map(() => 0), aggregate: Math.min };
+  return {
+    operation,
+    inputs,
+    weights: inputs.map(() => 0),
+    aggregate: NO_SCORE,
+    ignoresScores: true,
+  };
 };
 
 /** The members of a reply. A few integers come in ascending order, since Redis collects them in an intset. */
@@ -65,21 +73,24 @@ class MembersReply {
   }
 }
 
+function* listMembers(job: Job, combination: Combination, protocol: 2 | 3): Steps<LongReply> {
+  const long = new LongReply(job, protocol);
+  // Redis replies an intersection in the order of its smallest input.
+  const integersMax =
+    combination.operation === "inter" ? 0 : job.parts.collections.limits.setIntegers;
+  const ordered = new MembersReply(long, integersMax);
+  yield* combine(job, combination, new Relay(long, ordered.add));
+  ordered.writeIntegers();
+  return long;
+}
+
 const combined = (operation: SetOperation): Handler =>
   function* (context) {
     const { request, reply } = context;
     const { protocol } = reply;
     if (!collectionKeysFit(context, 1, request.count)) return;
     const combination = combinationOf(context, operation, 1, request.count);
-    function* steps(job: Job) {
-      const long = new LongReply(job, protocol);
-      // Redis replies an intersection in the order of its smallest input.
-      const integersMax = operation === "inter" ? 0 : job.parts.collections.limits.setIntegers;
-      const ordered = new MembersReply(long, integersMax);
-      yield* combine(job, combination, new Relay(long, ordered.add));
-      ordered.writeIntegers();
-      return long;
-    }
+    const steps = (job: Job) => listMembers(job, combination, protocol);
     const members = yield* runCombination(context, combination, steps);
     reply.set(members.count);
     members.appendTo(reply);

@@ -4,7 +4,7 @@ import { KEY_BYTES_MAX } from "../../base/record/record.ts";
 import { type ElementSink, JobElement } from "../../store/jobs/element.ts";
 import type { Job, Outlet, Steps } from "../../store/jobs/job.ts";
 import type { Store } from "../../store/store.ts";
-import { PageContent } from "../../store/types/collections/page.ts";
+import { NO_BYTES, PageContent } from "../../store/types/collections/page.ts";
 
 export const STAR = 0x2a;
 const NUMBER_SIGN = 0x23;
@@ -22,13 +22,13 @@ export class SortLookups implements ElementSink {
   readonly #outlet: Outlet;
   readonly #onValue: OnValue;
   /** Element i is bytes[bounds[i], bounds[i + 1]). */
-  #bytes: Buffer = Buffer.alloc(0);
+  #bytes = NO_BYTES;
   readonly #bounds = [0];
   #gatheredBytes = 0;
   /** For each pattern that has been used: the offset of its star or −1, and the end of its key. */
   readonly #stars: number[] = [];
   readonly #keyEnds: number[] = [];
-  #key: Buffer = Buffer.alloc(0);
+  #key = NO_BYTES;
   readonly #element = new JobElement();
   readonly #value = new JobElement();
 
@@ -72,6 +72,8 @@ export class SortLookups implements ElementSink {
     const to = (bounds.length - 1) * length;
     yield* this.#job.each({ from: 0, to, open: () => undefined, visit }, this.#outlet);
     bounds.length = 1;
+    this.#job.giveBlock(this.#bytes);
+    this.#bytes = NO_BYTES;
     this.#gatheredBytes = 0;
   }
 

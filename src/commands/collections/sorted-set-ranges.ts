@@ -72,11 +72,12 @@ const scoreRange = (least: Bound, most: Bound): Range => {
 type MemberBound = { readonly member: Buffer; readonly isOpen: boolean } | -1 | 1;
 
 const memberBound = ({ request }: CommandContext, index: number): MemberBound | undefined => {
-  const text = Buffer.from(request.latin1(index), "latin1");
-  if (text.length === 1 && text[0] === MINUS) return -1;
-  if (text.length === 1 && text[0] === PLUS) return 1;
-  if (text[0] !== OPEN && text[0] !== CLOSED) return undefined;
-  return { member: text.subarray(1), isOpen: text[0] === OPEN };
+  const text = request.latin1(index);
+  const mark = text.charCodeAt(0);
+  if (text.length === 1 && mark === MINUS) return -1;
+  if (text.length === 1 && mark === PLUS) return 1;
+  if (mark !== OPEN && mark !== CLOSED) return undefined;
+  return { member: Buffer.from(text.slice(1), "latin1"), isOpen: mark === OPEN };
 };
 
 /** Returns the number of members before the start of a range (`isLeast`), or before its end. */

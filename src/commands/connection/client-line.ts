@@ -53,41 +53,19 @@ export function clientLine(client: Client, context: CommandContext): string {
   const ageMs = monotonicMs - client.connectedMs;
   // The store's clock stands still while no command runs. A client that connects then would seem to be idle for too long.
   const idleMs = Math.min(ageMs, store.pipeline.time.toDuration(store.nowMs - client.lastActiveMs));
-  const fields: [string, string | number][] = [
-    ["id", client.id],
-    ["addr", client.address],
-    ["laddr", client.localAddress],
-    ["fd", client.descriptor],
-    ["name", client.name],
-    ["age", seconds(ageMs)],
-    ["idle", seconds(idleMs)],
-    ["flags", flagsOf(client, server.clients.isBlocked(client))],
-    ["db", client.database],
-    ["sub", names?.channel.size ?? 0],
-    ["psub", names?.pattern.size ?? 0],
-    ["ssub", names?.shard.size ?? 0],
-    [
-      "multi",
-      transaction === undefined ? -1 : transaction.specs.length + (transaction.spilled?.count ?? 0),
-    ],
-    ...(server.config.isRedis74 ? [["watch", client.watchedKeys.size] as [string, number]] : []),
-    ["qbuf", queryBytes],
-    ["qbuf-free", 0],
-    ["argv-mem", own.argumentBytes],
-    ["multi-mem", queuedBytes],
-    ["rbs", replyBytes],
-    ["rbp", replyBytes],
-    ["obl", reply.length],
-    ["oll", reply.pieces.length],
-    ["omem", pieceBytes],
-    ["tot-mem", CONNECTION_BYTES + queryBytes + queuedBytes + replyBytes + pieceBytes],
-    ["events", client.outbox.isBlocked ? "rw" : "r"],
-    ["cmd", client.lastCommand?.name ?? "NULL"],
-    ["user", client.user.name],
-    ["redir", client.tracker?.options.redirect ?? -1],
-    ["resp", reply.protocol],
-    ["lib-name", client.libraryName],
-    ["lib-ver", client.libraryVersion],
-  ];
-  return `${fields.map(([name, value]) => `${name}=${value}`).join(" ")}\n`;
+  const flags = flagsOf(client, server.clients.isBlocked(client));
+  const queuedCount =
+    transaction === undefined ? -1 : transaction.specs.length + (transaction.spilled?.count ?? 0);
+  const totalBytes = CONNECTION_BYTES + queryBytes + queuedBytes + replyBytes + pieceBytes;
+  return [
+    `id=${client.id} addr=${client.address} laddr=${client.localAddress} fd=${client.descriptor}`,
+    `name=${client.name} age=${seconds(ageMs)} idle=${seconds(idleMs)} flags=${flags} db=${client.database}`,
+    `sub=${names?.channel.size ?? 0} psub=${names?.pattern.size ?? 0} ssub=${names?.shard.size ?? 0}`,
+    `multi=${queuedCount}${server.config.isRedis74 ? ` watch=${client.watchedKeys.size}` : ""}`,
+    `qbuf=${queryBytes} qbuf-free=0 argv-mem=${own.argumentBytes} multi-mem=${queuedBytes}`,
+    `rbs=${replyBytes} rbp=${replyBytes} obl=${reply.length} oll=${reply.pieces.length} omem=${pieceBytes}`,
+    `tot-mem=${totalBytes} events=${client.outbox.isBlocked ? "rw" : "r"} cmd=${client.lastCommand?.name ?? "NULL"}`,
+    `user=${client.user.name} redir=${client.tracker?.options.redirect ?? -1} resp=${reply.protocol}`,
+    `lib-name=${client.libraryName} lib-ver=${client.libraryVersion}\n`,
+  ].join(" ");
 }

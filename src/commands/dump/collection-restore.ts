@@ -9,7 +9,6 @@ import {
   NamedBuilder,
   saveFew,
 } from "../../store/jobs/builders.ts";
-import { areFew } from "../../store/jobs/distinct-names.ts";
 import { JobElement } from "../../store/jobs/element.ts";
 import type { Job, Steps } from "../../store/jobs/job.ts";
 import type { Store } from "../../store/store.ts";
@@ -19,6 +18,7 @@ import { PageContent } from "../../store/types/collections/page.ts";
 const STEP_ELEMENTS = 1024;
 /** An expired field fills no builder. A longer one ends the step: it may have been decompressed. */
 const LONG_BYTES = 1024;
+const SHORT_BYTES_MAX = 64 * 1024;
 const CONTENTS = {
   list: PageContent.LIST,
   set: PageContent.SET,
@@ -115,7 +115,7 @@ export function saveShortCollection(
     for (const element of elementsOf(value, time)) {
       read.count++;
       read.byteLength += element.encodedBytesMax;
-      if (!areFew(read)) throw TOO_MANY_ELEMENTS;
+      if (read.count > STEP_ELEMENTS || read.byteLength > SHORT_BYTES_MAX) throw TOO_MANY_ELEMENTS;
       if (!isLive(value, element, expiryMs)) continue;
       count++;
       add(element);

@@ -71,23 +71,24 @@ const dumpString = ({ store }: CommandContext, bytesMax: number): RdbWriter => {
 
 const CHECKSUM_STEP_BYTES = 64 * 1024;
 
+function* sumUp(pieces: readonly Uint8Array[]): Steps<Crc64> {
+  let crc: Crc64 | undefined;
+  for (const piece of pieces)
+    for (let at = 0; at < piece.length; at += CHECKSUM_STEP_BYTES) {
+      if (crc !== undefined) yield;
+      crc = crc64(piece.subarray(at, at + CHECKSUM_STEP_BYTES), crc);
+    }
+  return crc!;
+}
+
 /** Returns the checksum of bytes of the request, or of a copy of the values of `sources`. */
 export function checksumOf(
   context: CommandContext,
   pieces: readonly Uint8Array[],
   sources: readonly Buffer[] = [],
 ): Steps<Crc64> {
-  function* steps(): Steps<Crc64> {
-    let crc: Crc64 | undefined;
-    for (const piece of pieces)
-      for (let at = 0; at < piece.length; at += CHECKSUM_STEP_BYTES) {
-        if (crc !== undefined) yield;
-        crc = crc64(piece.subarray(at, at + CHECKSUM_STEP_BYTES), crc);
-      }
-    return crc!;
-  }
   const size = sizeOfBytes(pieces.reduce((sum, { length }) => sum + length, 0));
-  return jobSteps(context, { sources, size, steps });
+  return jobSteps(context, { sources, size, steps: () => sumUp(pieces) });
 }
 
 /** A value that is sent from where it lies. */

@@ -1,5 +1,6 @@
 /** Shared by the commands of all collections: selecting keys, floats, random elements, HSCAN and its relatives. */
 
+import { latin1Of } from "../../base/bytes/bytes.ts";
 import { countWork } from "../../base/progress.ts";
 import { doubleAt, FLOAT_BYTES_MAX, isUnderflow } from "../../base/text/double.ts";
 import { Glob } from "../../base/text/glob.ts";
@@ -84,7 +85,7 @@ export function visitRandom(
   while (seen.size < length) {
     elements.pick(random);
     const { bytes, from, to } = elements;
-    const name = Buffer.from(bytes.subarray(from, to)).toString("latin1");
+    const name = latin1Of(bytes, from, to);
     if (seen.has(name)) continue;
     seen.add(name);
     visit();
@@ -206,44 +207,64 @@ interface ScannedElements extends Elements {
   readonly valueTo?: number;
 }
 
-interface ScannedElement {
-  readonly position: number;
-  readonly bytes: number;
-  isShown: boolean;
-}
+const bytesOfShown = ({ from, to, valueFrom = 0, valueTo = 0 }: ScannedElements): number =>
+  to - from + valueTo - valueFrom;
 
-/**
- * Reads the elements of one reply from the cursor `first` on. Returns all that scan() has shown, in its order, and the next
- * cursor. That lies within the last page if its elements are too long for one reply.
- */
+/** Reads the pages of one reply from the cursor `first` on. Returns whether each element is replied, and the next cursor. */
 function readScanned(elements: ScannedElements, first: number, { count, glob }: ScanOptions) {
-  const scanned: ScannedElement[] = [];
+  const shown: boolean[] = [];
   let next = first;
   let readBytes = 0;
   const visit = (): void => {
-    const { from, to, valueFrom = 0, valueTo = 0, scanPosition: position = first } = elements;
-    const bytes = position < first ? 0 : to - from + valueTo - valueFrom;
-    const isShown = position >= first && (glob?.matches(elements.bytes, from, to) ?? true);
-    scanned.push({ position, bytes, isShown });
-    readBytes += bytes;
+    // Only the first page can begin before the cursor.
+    const isAhead = next !== first || (elements.scanPosition ?? first) >= first;
+    shown.push(isAhead && (glob?.matches(elements.bytes, elements.from, elements.to) ?? true));
+    if (isAhead) readBytes += bytesOfShown(elements);
   };
   let pagesLeft = Math.max(SCAN_COUNT_MAX, count * SCAN_PAGES_PER_ELEMENT);
   do next = elements.scan(next, visit);
-  while (next !== 0 && scanned.length < count && readBytes < SCAN_BYTES_MAX && --pagesLeft > 0);
-  if (readBytes < SCAN_BYTES_MAX) return { scanned, next };
+  while (next !== 0 && shown.length < count && readBytes < SCAN_BYTES_MAX && --pagesLeft > 0);
+  if (readBytes >= SCAN_BYTES_MAX) next = cutScanned(elements, first, shown) ?? next;
+  return { shown, next };
+}
+
+/** Shows the elements that readScanned() has read, again. */
+function rescan(
+  elements: ScannedElements,
+  first: number,
+  count: number,
+  visit: (index: number) => void,
+): void {
+  let index = 0;
+  const visitNext = (): void => visit(index++);
+  for (let cursor = first; index < count; ) cursor = elements.scan(cursor, visitNext);
+}
+
+/** Hides the elements that are too much for one reply. Returns the cursor of the first; undefined if there is none. */
+function cutScanned(
+  elements: ScannedElements,
+  first: number,
+  shown: boolean[],
+): number | undefined {
+  const ahead: { index: number; position: number; bytes: number }[] = [];
+  rescan(elements, first, shown.length, (index) => {
+    const position = elements.scanPosition ?? first;
+    if (position >= first) ahead.push({ index, position, bytes: bytesOfShown(elements) });
+  });
   let keptBytes = 0;
   let last = first;
-  for (const each of scanned.toSorted((a, b) => a.position - b.position)) {
+  let next: number | undefined;
+  for (const { index, position, bytes } of ahead.sort((a, b) => a.position - b.position)) {
     // A cursor cannot stand between elements of the same position.
-    if (keptBytes < SCAN_BYTES_MAX || each.position === last) {
-      keptBytes += each.bytes;
-      last = each.position;
+    if (keptBytes < SCAN_BYTES_MAX || position === last) {
+      keptBytes += bytes;
+      last = position;
     } else {
-      each.isShown = false;
-      if (next === 0 || each.position < next) next = each.position;
+      shown[index] = false;
+      next ??= position;
     }
   }
-  return { scanned, next };
+  return next;
 }
 
 /** Replies to HSCAN and its relatives. */
@@ -263,17 +284,17 @@ export function replyScan(
   }
   const replyValue = options.omitsValues === true ? undefined : values?.replyValue;
   const first = cursor < 2 ** 32 ? cursor : 0;
-  const { scanned, next } = readScanned(elements, first, options);
+  const { shown, next } = readScanned(elements, first, options);
   reply.array(2);
   reply.bulkString(`${next}`);
-  reply.array(scanned.filter(({ isShown }) => isShown).length * (replyValue === undefined ? 1 : 2));
-  for (let at = first, index = 0; index < scanned.length; ) {
-    at = elements.scan(at, () => {
-      if (!scanned[index++]!.isShown) return;
-      reply.bulk(elements.bytes, elements.from, elements.to);
-      replyValue?.();
-    });
-  }
+  let count = 0;
+  for (const isShown of shown) if (isShown) count++;
+  reply.array(replyValue === undefined ? count : 2 * count);
+  rescan(elements, first, shown.length, (index) => {
+    if (!shown[index]) return;
+    reply.bulk(elements.bytes, elements.from, elements.to);
+    replyValue?.();
+  });
 }
 
 /** The COUNT of LPOP, RPOP and SPOP, 1 without one; undefined if it is wrong, which has been replied. */

@@ -1,4 +1,5 @@
 /** The cursor of SCAN and its relatives. */
+import { integerAt } from "../../base/text/integer.ts";
 
 export const INVALID_CURSOR = "ERR invalid cursor";
 /** The largest number that strtoul() reads. */
@@ -15,6 +16,8 @@ const NINE = 0x39;
  * Returns −1 if it is not a cursor, and infinity if it is one that no scan can have returned.
  */
 export function cursorAt(bytes: Uint8Array, start: number, end: number): number {
+  const plain = integerAt(bytes, start, end);
+  if (plain >= 0 && plain < Infinity) return plain;
   if (start < end && BLANKS.includes(bytes[start]!)) return -1;
   const isNegative = bytes[start] === MINUS && start < end;
   const first = start < end && (isNegative || bytes[start] === PLUS) ? start + 1 : start;

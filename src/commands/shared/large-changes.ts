@@ -7,7 +7,7 @@ import type { CommandContext } from "../../execution/handler.ts";
 import { type BuiltCollection, ListBuilder, NamedBuilder } from "../../store/jobs/builders.ts";
 import { ELEMENT_BYTES } from "../../store/jobs/copy.ts";
 import { JobElement, Relay } from "../../store/jobs/element.ts";
-import { atOnce, bothOutlets, type Job, type Steps } from "../../store/jobs/job.ts";
+import { atOnce, BothOutlets, type Job, type Steps } from "../../store/jobs/job.ts";
 import { LONG_ELEMENTS } from "../../store/jobs/jobs.ts";
 import { PageContent } from "../../store/types/collections/page.ts";
 import { reselect } from "./collection-arguments.ts";
@@ -168,7 +168,7 @@ export function popVeryManyAtRandom(context: CommandContext, count: number, rand
       long.writer.bulk(member.bytes, member.from, member.to);
       long.count++;
     };
-    yield* readSource(job, source, new Relay(bothOutlets(builder, long), add));
+    yield* readSource(job, source, new Relay(new BothOutlets(builder, long), add));
     return yield* builder.finish();
   });
   return true;

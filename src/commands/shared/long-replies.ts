@@ -3,8 +3,9 @@
  * memory of the account.
  */
 
+import { bufferOf } from "../../base/bytes/bytes.ts";
 import { SlabWriter } from "../../base/memory/slab-pool.ts";
-import { counted } from "../../base/progress.ts";
+import { countWork } from "../../base/progress.ts";
 import { digestOfRequest } from "../../execution/arguments.ts";
 import type { CommandContext, HandlerResult } from "../../execution/handler.ts";
 import { ReplyWriter } from "../../resp/reply-writer.ts";
@@ -19,7 +20,7 @@ const NAMED_SOURCES_MAX = 32_768;
 
 /** Returns a copy of the key at argument `index`: a job outlives the bytes of its request. */
 export const keyAt = ({ request }: CommandContext, index: number): Buffer =>
-  Buffer.from(request.bytes.subarray(request.starts[index]!, request.ends[index]!));
+  bufferOf(request.bytes, request.starts[index]!, request.ends[index]!);
 
 /**
  * Returns the result of a job for the current command. Collections that the command has opened are not valid afterwards.
@@ -42,11 +43,11 @@ export function sourcesNamed(
   names: readonly string[],
 ): Pick<JobPlan<unknown>, "sources" | "prefixes"> {
   const areMany = names.length > NAMED_SOURCES_MAX;
-  const named = counted(areMany ? names.slice(0, 1) : names);
-  return {
-    sources: Array.from(named, (name) => Buffer.from(name, "latin1")),
-    prefixes: areMany ? [Buffer.alloc(0)] : [],
-  };
+  const sources = (areMany ? names.slice(0, 1) : names).map((name) => {
+    countWork(1);
+    return Buffer.from(name, "latin1");
+  });
+  return { sources, prefixes: areMany ? [Buffer.alloc(0)] : [] };
 }
 
 /** Runs a job that walks the keys. No guard has them all, so within a transaction or a script it stays in that unit. */

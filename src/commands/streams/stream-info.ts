@@ -29,7 +29,8 @@ type Fields = Record<string, number | StreamId | NameKey | undefined | (() => vo
 
 function replyFields(reply: ReplyWriter, fields: Fields): void {
   reply.map(Object.keys(fields).length);
-  for (const [name, value] of Object.entries(fields)) {
+  for (const name of Object.keys(fields)) {
+    const value = fields[name];
     reply.bulkString(name);
     if (value === undefined) reply.nullBulk();
     else if (typeof value === "number") reply.integer(value);

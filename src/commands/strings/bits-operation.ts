@@ -184,6 +184,23 @@ function endOfBits(operation: Operation, lengths: readonly number[], longest: nu
   return operation === "diff" || operation === "andor" ? lengths.at(-1)! : longest;
 }
 
+/** Reads each source up to `to`. */
+function* foldAll(
+  job: Job,
+  plan: FoldPlan,
+  names: readonly string[],
+  lengths: readonly number[],
+  to: number,
+): Steps<readonly Buffer[]> {
+  const fold = new OperationFold(plan, plan.byteLength > SYNC_BYTES_MAX ? job : undefined);
+  for (const [index, name] of names.entries()) {
+    const key = Buffer.from(name, "latin1");
+    const range = { from: 0, to: Math.min(to, lengths[index]!) };
+    yield* readString(job, key, range, (slice, at) => fold.take(slice, at));
+  }
+  return fold.result;
+}
+
 function* combined(
   context: CommandContext,
   operation: Operation,
@@ -196,18 +213,9 @@ function* combined(
   const others = isAgainstOthers(operation) ? lengths.slice(0, -1) : [];
   const othersBytes = others.reduce((sum, length) => sum + Math.min(length, to), 0);
   const plan = { operation, byteLength: longest, othersBytes };
-  const isLong = longest > SYNC_BYTES_MAX;
   const bytes = lengths.reduce((sum, length) => sum + length);
   if (bytes > SYNC_BYTES_MAX) admitWork(context, (operation === "one" ? 2 : 1) * longest);
-  function* steps(job: Job): Steps<readonly Buffer[]> {
-    const fold = new OperationFold(plan, isLong ? job : undefined);
-    for (const [index, name] of names.entries()) {
-      const key = Buffer.from(name, "latin1");
-      const range = { from: 0, to: Math.min(to, lengths[index]!) };
-      yield* readString(job, key, range, (slice, at) => fold.take(slice, at));
-    }
-    return fold.result;
-  }
+  const steps = (job: Job) => foldAll(job, plan, names, lengths, to);
   return yield* jobSteps(
     context,
     { ...sourcesNamed(names), size: sizeOfBytes(bytes), steps },

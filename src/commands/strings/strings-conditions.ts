@@ -2,7 +2,7 @@
  * Conditions on the value of a string, for SET and DELEX (Redis 8.4) and DELIFEQ (Valkey 9.0), and DIGEST. A digest is the 64-bit
  * XXH3 of the value, as 16 hexadecimal digits.
  */
-import { equalBytes } from "../../base/bytes/bytes.ts";
+import { compareLongBytes } from "../../base/bytes/bytes.ts";
 import { freeBuffer } from "../../base/memory/slab-pool.ts";
 import { CommandError } from "../../base/reply-errors.ts";
 import { isWord, selectKey } from "../../execution/arguments.ts";
@@ -89,7 +89,15 @@ function isFoundEqual({ store, request }: CommandContext, index: number): boolea
   const { length } = strings;
   if (length !== request.byteLength(index)) return false;
   if (strings.isInline && !request.isLarge(index))
-    return equalBytes(found.bytes, found.valueStart, request.bytes, request.starts[index]!, length);
+    return (
+      compareLongBytes(
+        found.bytes,
+        found.valueStart,
+        request.bytes,
+        request.starts[index]!,
+        length,
+      ) === 0
+    );
   return equalPieces(strings.pieces(), request.pieces(index));
 }
 

@@ -22,7 +22,8 @@ export function loadUpcoming(store: Store, client: Client): Promise<void> {
   const { request, transaction } = client;
   const spec = client.lastCommand!;
   const guess = (ahead: LookAhead): void => {
-    if (request.count > 2) lookAt(request, spec, ahead);
+    // A single key or name is being loaded already.
+    if (request.count > (spec.looksUpNames ? 3 : 2)) lookAt(request, spec, ahead);
     for (const next of client.upcoming) if (!ahead.isFull) lookAt(next, spec, ahead);
   };
   const isShort = transaction === undefined && request.count <= LOOKUPS_MAX;

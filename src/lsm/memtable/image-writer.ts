@@ -9,6 +9,7 @@ import {
   CHUNK_BYTES,
   keyStartAt,
   RecordFlag,
+  RecordType,
   recordBytes,
   valueStartAt,
 } from "../../base/record/record.ts";
@@ -59,7 +60,7 @@ export class ImageWriter {
     const keyBytes = query.keyEnd - query.keyStart;
     const subKeyBytes = query.subKeyEnd - query.subKeyStart;
     const size = recordBytes(flags, keyBytes, subKeyBytes, valueEnd - valueStart);
-    if (!this.#images.isWanted(indexHash, size)) return 0;
+    if (!this.#images.isWanted(indexHash, size, record.type === RecordType.PACKED)) return 0;
     if (this.#index.isFull) return 0;
     const position = this.#images.addClean(size);
     if (position === 0) return 0;

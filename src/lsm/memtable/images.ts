@@ -27,6 +27,8 @@ const ARENAS_PER_SEGMENT = 16;
 const CLEAN_ARENAS_MAX = IMAGE_PLACES / 4;
 /** A longer record is copied to its reply in more time than its block is searched. */
 const CLEAN_BYTES_MAX = 4608;
+/** A small collection needs an image to be patched. */
+const CLEAN_PACKED_BYTES_MAX = 8704;
 /** An arena of a retired segment is dropped if more than this share of it has been replaced. */
 const REPLACED_SHARE_MAX = 0.75;
 /** The table of first reads has an entry for so many bytes of capacity. */
@@ -114,8 +116,8 @@ export class Images {
    * Whether a record of `bytes` that was read from a table should get an image. Once images take the place of others, only one
    * that is read again does: so a pass over all data leaves them alone.
    */
-  isWanted(indexHash: number, bytes: number): boolean {
-    if (bytes > CLEAN_BYTES_MAX) return false;
+  isWanted(indexHash: number, bytes: number, isPacked: boolean): boolean {
+    if (bytes > (isPacked ? CLEAN_PACKED_BYTES_MAX : CLEAN_BYTES_MAX)) return false;
     if (!this.#isEvicting) return true;
     const marks = this.#firstReads;
     const at = indexHash & (marks.length - 1);

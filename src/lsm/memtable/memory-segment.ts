@@ -3,6 +3,7 @@
  * and what its records change in the counts (memtable.ts).
  */
 
+import { BitSet } from "../../base/memory/bit-set.ts";
 import { releasePages } from "../../base/memory/memory-pages.ts";
 import { hashAt, RecordType, slotAt, typeAt } from "../../base/record/record.ts";
 import { STORED_SLOT_COUNT } from "../../base/slots/database.ts";
@@ -124,7 +125,7 @@ export class MemorySegment {
   /** Covers the first key space until widenChains(). */
   chains = new Uint32Array(SLOT_COUNT * SLOT_CHAINS);
   /** A bit for each chain that may have a live key, the lowest first. A scan that finds none clears it. */
-  readonly usedChains = new Int32Array(CHAIN_COUNT / 32);
+  readonly usedChains = new BitSet(CHAIN_COUNT);
   arena: SegmentArena | undefined = undefined;
   /** The position of the arena's first byte (region.ts). */
   base = 0;
@@ -175,7 +176,7 @@ export class MemorySegment {
     if (this.hasRangeDeletion) this.deletedSlots.fill(0);
     this.hasRangeDeletion = false;
     this.chains.fill(0);
-    this.usedChains.fill(0);
+    this.usedChains.clear();
     this.knownDeltas.fill(0);
   }
 
@@ -218,21 +219,13 @@ export class MemorySegment {
     const chain = (slot << CHAIN_SLOT_SHIFT) | (hash >>> CHAIN_HASH_SHIFT);
     this.next[ordinal] = this.chains[chain]!;
     this.chains[chain] = ordinal + 1;
-    this.usedChains[chain >>> 5]! |= 1 << (chain & 31);
+    this.usedChains.add(chain);
   }
 
   /** Called when a key that is in its chain is written again. */
   markUsed(slot: number, hash: number): void {
     const chain = (slot << CHAIN_SLOT_SHIFT) | (hash >>> CHAIN_HASH_SHIFT);
-    this.usedChains[chain >>> 5]! |= 1 << (chain & 31);
-  }
-
-  markUnused(chain: number): void {
-    this.usedChains[chain >>> 5]! &= ~(1 << (chain & 31));
-  }
-
-  isUsed(chain: number): boolean {
-    return (this.usedChains[chain >>> 5]! & (1 << (chain & 31))) !== 0;
+    this.usedChains.add(chain);
   }
 
   /**
@@ -258,7 +251,7 @@ export class MemorySegment {
       const hash = hashAt(words, offset);
       const chain = (slotAt(words, offset) << CHAIN_SLOT_SHIFT) | (hash >>> CHAIN_HASH_SHIFT);
       this.chains[chain] = next;
-      if (next === 0) this.markUnused(chain);
+      if (next === 0) this.usedChains.delete(chain);
     }
     this.recordCount = recordCount;
   }

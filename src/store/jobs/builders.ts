@@ -1,5 +1,5 @@
 /**
- * Builds the collection that replaces a job's target. Few elements are kept, and the command's unit adds them one by one. Many
+ * Builds the collection that replaces a job's target. Few elements are kept, and the command's unit writes them. Many
  * become staged pages, and the command's unit writes only the root.
  *
  *     list                     elements ─────────────────────────────────────────────► ordered pages
@@ -10,17 +10,19 @@
 
 import { ANY_SIZE_FORMAT } from "../../base/record/formats.ts";
 import { orderHash } from "../../base/record/order-hash.ts";
-import { exactInteger } from "../../base/text/integer.ts";
-import { PACKED_BYTES_MAX } from "../types/collections/collection.ts";
+import { integerAt } from "../../base/text/integer.ts";
+import { LONG_PACKED_BYTES_MAX, PACKED_BYTES_MAX } from "../types/collections/collection.ts";
 import type { Collections } from "../types/collections/collections.ts";
-import { EncodingFlag, PageContent } from "../types/collections/page.ts";
+import { EncodingFlag, HEADER_BYTES, PageContent } from "../types/collections/page.ts";
 import { encodeRoot, newRoot, type Root } from "../types/collections/root.ts";
 import { LONG_MEMBER, WHOLE_BYTES_MAX } from "../types/collections/sorted-set.ts";
-import { areFew, DistinctNames, type ScoreMerge } from "./distinct-names.ts";
+import { DistinctNames, type ScoreMerge } from "./distinct-names.ts";
 import { type ElementSink, type JobElement, Relay } from "./element.ts";
 import { ElementQueue } from "./element-queue.ts";
 import { ElementSorter } from "./element-sorter.ts";
-import { bothOutlets, type Job, type Steps } from "./job.ts";
+import { ElementTable } from "./element-table.ts";
+import { BothOutlets, type Job, type Steps } from "./job.ts";
+import { packedBodyBytes, writePacked } from "./packed-writer.ts";
 import { COLUMN_BYTES, HashedWriter, hashedBodyBytes, OrderedWriter } from "./page-writers.ts";
 import { StagedParts } from "./staged-parts.ts";
 
@@ -38,7 +40,7 @@ export interface CollectionBuilder extends ElementSink {
 export function saveFew(
   collections: Collections,
   content: PageContent,
-  elements: Pick<ElementQueue, "visit">,
+  elements: Pick<ElementTable, "visit">,
   expiry: number,
 ): number {
   if (content === PageContent.LIST) {
@@ -73,11 +75,17 @@ function saved(collection: { readonly count: number; save(): void }): number {
   return count;
 }
 
-const builtOfFew = (job: Job, content: PageContent, elements: ElementQueue): BuiltCollection => ({
+const builtOfFew = (
+  job: Job,
+  elements: ElementTable,
+  save: (expiry: number) => void,
+): BuiltCollection => ({
   count: elements.count,
   save: (expiry) => {
     job.selectTarget();
-    saveFew(job.parts.collections, content, elements, expiry);
+    save(expiry);
+    // The result of a job in turns is used again if the unit is interrupted.
+    if (!job.isInTurns) elements.discard();
   },
 });
 
@@ -88,7 +96,7 @@ function* builtOfPages(parts: StagedParts, root: Root): Steps<BuiltCollection> {
 
 export class ListBuilder implements CollectionBuilder {
   readonly #job: Job;
-  readonly #few: ElementQueue;
+  readonly #few: ElementTable;
   readonly #parts: StagedParts;
   readonly #root = newRoot(PageContent.LIST, 0, 0);
   /** Undefined while there are few elements. */
@@ -96,7 +104,7 @@ export class ListBuilder implements CollectionBuilder {
 
   constructor(job: Job) {
     this.#job = job;
-    this.#few = new ElementQueue(job);
+    this.#few = new ElementTable(job);
     this.#parts = new StagedParts(job);
   }
 
@@ -111,9 +119,10 @@ export class ListBuilder implements CollectionBuilder {
       return;
     }
     this.#few.add(element);
-    if (areFew(this.#few)) return;
+    if (this.#few.byteLength + COLUMN_BYTES * this.#few.count <= PACKED_BYTES_MAX) return;
     this.#writer = new OrderedWriter(this.#parts, this.#root);
     this.#few.visit((each) => this.add(each));
+    this.#few.discard();
   }
 
   flush(): Steps {
@@ -121,10 +130,20 @@ export class ListBuilder implements CollectionBuilder {
   }
 
   *finish(): Steps<BuiltCollection> {
-    if (this.#writer === undefined) return builtOfFew(this.#job, PageContent.LIST, this.#few);
+    if (this.#writer === undefined)
+      return builtOfFew(this.#job, this.#few, (expiry) =>
+        saveFew(this.#job.parts.collections, PageContent.LIST, this.#few, expiry),
+      );
     this.#writer.finish();
     return yield* builtOfPages(this.#parts, this.#root);
   }
+}
+
+function newNamed(collections: Collections, content: PageContent, expiry: number) {
+  if (content === PageContent.HASH) return collections.newHash(expiry);
+  return content === PageContent.SET
+    ? collections.newSet(expiry)
+    : collections.newSortedSet(expiry);
 }
 
 const START_BYTES = WHOLE_BYTES_MAX + 1;
@@ -154,9 +173,15 @@ class LongStarts {
 export class NamedBuilder extends DistinctNames implements CollectionBuilder {
   readonly #job: Job;
   readonly #content: PageContent;
+  #count = 0;
+  /** Bytes of the bodies in hashed pages, and of a single page. */
   #bodyBytes = 0;
+  #packedBytes = HEADER_BYTES;
   #longestBytes = 0;
-  #areIntegers = true;
+  /** The members of a set before its first that is no integer. */
+  #integerCount = 0;
+  #lastInteger = -Infinity;
+  #areAscending = true;
   #earliestExpiry = Infinity;
   #longStarts: LongStarts | undefined = undefined;
 
@@ -168,17 +193,17 @@ export class NamedBuilder extends DistinctNames implements CollectionBuilder {
 
   *finish(): Steps<BuiltCollection> {
     // The number of pages follows from all elements, and decides where the first one goes.
-    const distinct = new ElementQueue(this.#job);
-    const measure = (element: JobElement): void => {
-      this.#measure(element);
-      distinct.add(element);
-    };
-    yield* this.drain(new Relay(distinct, measure));
-    if (areFew(distinct) && this.#bodyBytes + COLUMN_BYTES * distinct.count <= PACKED_BYTES_MAX)
-      return builtOfFew(this.#job, this.#content, distinct);
-    const byHash = this.areSorted ? distinct : this.#sortFew(distinct);
-    const root = newRoot(this.#content, this.#encodingOf(distinct.count), this.seed);
-    root.count = distinct.count;
+    const { pending, hasRuns } = this.sorter;
+    if (!hasRuns) pending.visit((element) => this.#measure(element));
+    const byHash = hasRuns ? yield* this.#measureRuns() : this.sorter;
+    const encoding = this.#encodingOf(this.#count);
+    const hasExpiries = this.#earliestExpiry < Infinity;
+    const isListpack = this.#content === PageContent.HASH && encoding === 0 && !hasExpiries;
+    if (!hasRuns && !hasExpiries && this.#packedBytes <= LONG_PACKED_BYTES_MAX)
+      return builtOfFew(this.#job, pending, (expiry) => this.#savePacked(encoding, expiry));
+    this.hashPending();
+    const root = newRoot(this.#content, isListpack ? EncodingFlag.LARGE : encoding, this.seed);
+    root.count = this.#count;
     const parts = new StagedParts(this.#job);
     const hashed = new HashedWriter(parts, root, this.#bodyBytes);
     if (this.#content === PageContent.SORTED_SET) {
@@ -192,10 +217,10 @@ export class NamedBuilder extends DistinctNames implements CollectionBuilder {
         this.#longStarts?.shorten(element);
         byScore.add(orderByScore(element));
       };
-      yield* byHash.drain(new Relay(bothOutlets(parts, byScore), add));
+      yield* byHash.drain(new Relay(new BothOutlets(parts, byScore), add));
       yield* byScore.drain(new Relay(parts, (element) => ordered.addToSortedSet(element)));
       ordered.finish();
-    } else if (this.#earliestExpiry < Infinity) {
+    } else if (hasExpiries) {
       root.earliestExpiry = this.#earliestExpiry;
       const byExpiry = yield* this.#writeExpiring(byHash, hashed, parts);
       const ordered = new OrderedWriter(parts, root);
@@ -206,10 +231,25 @@ export class NamedBuilder extends DistinctNames implements CollectionBuilder {
     return yield* builtOfPages(parts, root);
   }
 
-  #sortFew(few: ElementQueue): ElementSorter {
-    const sorter = new ElementSorter(this.#job);
-    few.visit((element) => sorter.add(this.orderByHash(element)));
-    return sorter;
+  #savePacked(encoding: number, expiry: number): void {
+    const collection = newNamed(this.#job.parts.collections, this.#content, expiry);
+    writePacked(
+      collection.beginPage(encoding),
+      this.sorter.pending,
+      this.#areAscending ? 0 : this.#integerCount,
+    );
+    collection.save();
+  }
+
+  /** Returns the distinct elements, by hash. */
+  *#measureRuns(): Steps<ElementQueue> {
+    const distinct = new ElementQueue(this.#job);
+    const measure = (element: JobElement): void => {
+      this.#measure(element);
+      distinct.add(element);
+    };
+    yield* this.drain(new Relay(distinct, measure));
+    return distinct;
   }
 
   /** Writes the fields of a hash. Returns those that expire, by their expiry, with their names as the pages hold them. */
@@ -223,7 +263,7 @@ export class NamedBuilder extends DistinctNames implements CollectionBuilder {
       hashed.add(element);
       if (element.score !== 0) byExpiry.add(orderByScore(hashed.showStoredName(element)));
     };
-    yield* fields.drain(new Relay(bothOutlets(parts, byExpiry), add));
+    yield* fields.drain(new Relay(new BothOutlets(parts, byExpiry), add));
     return byExpiry;
   }
 
@@ -236,15 +276,25 @@ export class NamedBuilder extends DistinctNames implements CollectionBuilder {
       throw LONG_MEMBER;
     if (isLongMember) this.#longStarts ??= new LongStarts();
     if (isLongMember) this.#longStarts!.count(element);
+    this.#packedBytes += packedBodyBytes(this.#content, element) + COLUMN_BYTES;
     this.#bodyBytes += hashedBodyBytes(this.#content, element);
     this.#longestBytes = Math.max(this.#longestBytes, to - from, valueTo - valueFrom);
-    this.#areIntegers &&= exactInteger(bytes, from, to) !== undefined;
+    if (this.#content === PageContent.SET && this.#integerCount === this.#count)
+      this.#noteInteger(integerAt(bytes, from, to));
+    this.#count++;
+  }
+
+  #noteInteger(value: number): void {
+    if (Number.isNaN(value)) return;
+    this.#integerCount++;
+    this.#areAscending &&= value > this.#lastInteger;
+    this.#lastInteger = value;
   }
 
   #encodingOf(count: number): number {
     const { limits } = this.#job.parts.collections;
     if (this.#content === PageContent.SET) {
-      const kind = this.#areIntegers ? 0 : EncodingFlag.NOT_INTEGERS;
+      const kind = this.#integerCount === count ? 0 : EncodingFlag.NOT_INTEGERS;
       return kind | (count > limits.setIntegers ? EncodingFlag.LARGE : 0);
     }
     const isHash = this.#content === PageContent.HASH;

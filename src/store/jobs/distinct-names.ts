@@ -1,81 +1,115 @@
 /**
- * Makes one element of all that have the same name. A few keep the order in which they came. Many are sorted by the hash of the
- * name with its bits reversed: equal names then follow each other, and so do the names of each hashed page.
+ * Makes one element of all that have the same name. Some thousands keep the order in which they came, and a hash table finds their
+ * names. More are sorted by the hash of the name with its bits reversed: equal names then follow each other, and so do the names of
+ * each hashed page.
  */
-
 import { orderHash } from "../../base/record/order-hash.ts";
 import { reverseBits } from "../types/collections/hashed-pages.ts";
+import { NO_BYTES } from "../types/collections/page.ts";
 import { type ElementSink, type JobElement, KeptElement, Relay } from "./element.ts";
-import { ElementQueue } from "./element-queue.ts";
 import { ElementSorter } from "./element-sorter.ts";
 import type { Job, Steps } from "./job.ts";
+
+const PLACES_MIN = 64;
+const NO_PLACES = new Uint16Array(0);
 
 /** Returns the score of a name that has come again. May throw. */
 export type ScoreMerge = (before: number, next: number) => number;
 
-/** Whether a queue is short enough to be written element by element in one step. Such a queue has never been full. */
-export const areFew = ({
-  count,
-  byteLength,
-}: Pick<ElementQueue, "count" | "byteLength">): boolean => count <= 1024 && byteLength <= 64 * 1024;
-
 export class DistinctNames implements ElementSink {
-  readonly #job: Job;
   readonly #merge: ScoreMerge | undefined;
-  /** The first elements. */
-  readonly #few: ElementQueue;
-  /** Undefined while there are few. */
-  #sorter: ElementSorter | undefined = undefined;
+  /** Its names are distinct until it has runs. Scores of later runs have to wait, since a sum depends on its order. */
+  protected readonly sorter: ElementSorter;
+  /** Open addressing, at most half full. A place holds an index of the sorter's pending elements plus 1. */
+  #places = NO_PLACES;
   /** Seed of the names' hash, for the root. Clients must not know which names share a page. */
   readonly seed: number;
 
   /** Without `merge`, no name may come twice. */
   constructor(job: Job, merge: ScoreMerge | undefined) {
     const { salt, secret } = job.parts.records;
-    this.#job = job;
     this.#merge = merge;
-    this.#few = new ElementQueue(job);
-    this.seed = orderHash(this.#few.current.bytes, 0, 0, salt(), secret) | 0;
+    this.sorter = new ElementSorter(job);
+    this.seed = orderHash(NO_BYTES, 0, 0, salt(), secret) | 0;
   }
 
   get isFull(): boolean {
-    return this.#sorter?.isFull === true;
-  }
-
-  /** Whether drain() passes the elements on by their hashes. */
-  get areSorted(): boolean {
-    return this.#sorter !== undefined;
+    return this.sorter.isFull;
   }
 
   add(element: JobElement): void {
-    if (this.#sorter !== undefined) {
-      this.#sorter.add(this.orderByHash(element));
+    const { pending } = this.sorter;
+    if (!this.#mergesAtOnce) {
+      pending.add(element);
       return;
     }
-    this.#few.add(element);
-    if (areFew(this.#few)) return;
-    this.#sorter = new ElementSorter(this.#job);
-    this.#few.visit((each) => this.add(each));
+    element.order = this.#orderOf(element);
+    if (2 * pending.count >= this.#places.length) this.#addPlaces();
+    const at = this.#placeOf(element);
+    const known = this.#places[at]! - 1;
+    if (known >= 0) pending.setScore(known, this.#merge!(pending.scoreAt(known), element.score));
+    else {
+      pending.add(element);
+      this.#places[at] = pending.count;
+    }
   }
 
-  protected orderByHash(element: JobElement): JobElement {
-    const { bytes, from, to } = element;
-    element.order = reverseBits(orderHash(bytes, from, to, this.seed, ~this.seed));
-    return element;
+  get #mergesAtOnce(): boolean {
+    return this.#merge !== undefined && !this.sorter.hasRuns;
+  }
+
+  #orderOf({ bytes, from, to }: JobElement): number {
+    return reverseBits(orderHash(bytes, from, to, this.seed, ~this.seed));
+  }
+
+  /** Called before the sorter sorts. A small intersection never needs the hashes. */
+  protected hashPending(): void {
+    if (this.#mergesAtOnce) return;
+    const { pending } = this.sorter;
+    for (let index = 0; index < pending.count; index++)
+      pending.setOrder(index, this.#orderOf(pending.show(index)));
+  }
+
+  /** Returns the place of the element's name, or the free one for it. */
+  #placeOf(element: JobElement): number {
+    const { pending } = this.sorter;
+    const places = this.#places;
+    const mask = places.length - 1;
+    for (let at = element.order & mask; ; at = (at + 1) & mask) {
+      const index = places[at]! - 1;
+      if (index < 0) return at;
+      if (
+        pending.orderAt(index) === element.order &&
+        pending.show(index).compareNames(element) === 0
+      )
+        return at;
+    }
+  }
+
+  #addPlaces(): void {
+    const { pending } = this.sorter;
+    const places = new Uint16Array(Math.max(PLACES_MIN, 8 * this.#places.length));
+    const mask = places.length - 1;
+    for (let index = 0; index < pending.count; index++) {
+      let at = pending.orderAt(index) & mask;
+      while (places[at] !== 0) at = (at + 1) & mask;
+      places[at] = index + 1;
+    }
+    this.#places = places;
   }
 
   flush(): Steps {
-    return this.#sorter!.flush();
+    this.#places = NO_PLACES;
+    this.hashPending();
+    return this.sorter.flush();
   }
 
   /** Passes on one element for each name. */
   *drain(sink: ElementSink): Steps {
     const merge = this.#merge;
-    if (merge === undefined) return yield* (this.#sorter ?? this.#few).drain(sink);
-    if (this.#sorter === undefined) {
-      this.#drainFew(sink, merge);
-      return;
-    }
+    if (!this.sorter.hasRuns) return yield* this.sorter.drainUnsorted(sink);
+    this.hashPending();
+    if (merge === undefined) return yield* this.sorter.drain(sink);
     const kept = new KeptElement();
     let last: JobElement | undefined;
     const add = (element: JobElement): void => {
@@ -86,26 +120,7 @@ export class DistinctNames implements ElementSink {
       if (last !== undefined) sink.add(last);
       last = kept.keep(element);
     };
-    yield* this.#sorter.drain(new Relay(sink, add));
+    yield* this.sorter.drain(new Relay(sink, add));
     sink.add(last!);
-  }
-
-  #drainFew(sink: ElementSink, merge: ScoreMerge): void {
-    const { seed } = this;
-    const distinct: JobElement[] = [];
-    // Open addressing, at most half full. A place holds an index of `distinct` plus 1.
-    const places = new Uint16Array(2 << (32 - Math.clz32(this.#few.count)));
-    const mask = places.length - 1;
-    this.#few.visit((element) => {
-      let at = orderHash(element.bytes, element.from, element.to, seed, ~seed) & mask;
-      for (; places[at] !== 0; at = (at + 1) & mask) {
-        const known = distinct[places[at]! - 1]!;
-        if (known.compareNames(element) !== 0) continue;
-        known.score = merge(known.score, element.score);
-        return;
-      }
-      places[at] = distinct.push(element.clone());
-    });
-    for (const element of distinct) sink.add(element);
   }
 }

@@ -33,9 +33,8 @@ export class ElementQueue implements ElementSink {
   #blockIndex = -1;
   #block: Block | undefined = undefined;
   #at = 0;
-  /** Elements that have been added, and their encoded bytes. */
+  /** Elements that have been added. */
   count = 0;
-  byteLength = 0;
   /** The memory that taking elements needs at once. */
   longestBlockBytes = 0;
   /** The element that has been taken last. */
@@ -61,7 +60,6 @@ export class ElementQueue implements ElementSink {
     }
     const bytes = element.encode(block.bytes!, block.length) - block.length;
     block.length += bytes;
-    this.byteLength += bytes;
     this.#unflushedBytes += bytes;
     this.count++;
   }
@@ -123,16 +121,6 @@ export class ElementQueue implements ElementSink {
         if (sink.isFull) yield* sink.flush();
       } while (this.next());
       yield;
-    }
-  }
-
-  /** Shows all elements, and keeps them. REQUIRES: the queue has never been flushed, and no element has been taken. */
-  visit(visit: (element: JobElement) => void): void {
-    for (const { bytes, length } of this.#blocks) {
-      for (let at = 0; at < length; ) {
-        at = this.current.decode(bytes!, at);
-        visit(this.current);
-      }
     }
   }
 }

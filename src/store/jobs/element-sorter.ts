@@ -3,20 +3,17 @@
  * then merged, with one block of each in memory; a single one needs no queue. Equal elements keep their order.
  */
 
-import { compareBytes, copyFewBytes } from "../../base/bytes/bytes.ts";
 import { mergeSort } from "../../base/bytes/merge-sort.ts";
-import { countWork } from "../../base/progress.ts";
-import { type ElementSink, JobElement, Relay } from "./element.ts";
+import { type ElementSink, type JobElement, Relay } from "./element.ts";
 import { ElementQueue } from "./element-queue.ts";
+import { ElementTable } from "./element-table.ts";
 import { type Job, NO_OUTLET, type Steps } from "./job.ts";
 
 const RUN_ELEMENTS_MAX = 8192;
 const RUN_BYTES_MAX = 1 << 20;
-/** Memory of an element beside its name and value. */
-const COLUMN_BYTES = 32;
 const SLICE_ELEMENTS = 2048;
-/** Buckets up to this length are sorted by insertion. */
-const SHORT_BUCKET_MAX = 16;
+/** A bucket is sorted by insertion if at most so many of its elements are wanted. */
+const SHORT_BUCKET_MAX = 64;
 const MERGED_PER_STEP = 1024;
 /** So many runs are merged at once. More are merged into longer runs first. */
 const RUNS_MAX = 512;
@@ -27,39 +24,25 @@ export class ElementSorter implements ElementSink {
   readonly #job: Job;
   readonly #direction: 1 | -1;
   #runs: ElementQueue[] = [];
-  /** Elements that are in no run yet. Element i has a name up to bounds[2i + 1], and then a value up to bounds[2i + 2]. */
-  #bytes: Buffer = Buffer.alloc(0);
-  #length = 0;
-  #pending = 0;
-  readonly #bounds = [0];
-  readonly #orders: number[] = [];
-  readonly #scores: number[] = [];
-  readonly #shown = new JobElement();
+  /** Elements that are in no run yet. */
+  readonly pending: ElementTable;
 
   constructor(job: Job, isDescending = false) {
     this.#job = job;
+    this.pending = new ElementTable(job);
     this.#direction = isDescending ? -1 : 1;
   }
 
   get isFull(): boolean {
-    return this.#pending >= RUN_ELEMENTS_MAX || this.#length >= RUN_BYTES_MAX;
+    return this.pending.count >= RUN_ELEMENTS_MAX || this.pending.byteLength >= RUN_BYTES_MAX;
+  }
+
+  get hasRuns(): boolean {
+    return this.#runs.length > 0;
   }
 
   add(element: JobElement): void {
-    const { from, to, valueFrom, valueTo } = element;
-    const nameEnd = this.#length + to - from;
-    const end = nameEnd + valueTo - valueFrom;
-    if (end > this.#bytes.length) this.#bytes = this.#job.grow(this.#bytes, end);
-    countWork(1);
-    copyFewBytes(element.bytes, from, to, this.#bytes, this.#length);
-    copyFewBytes(element.valueBytes, valueFrom, valueTo, this.#bytes, nameEnd);
-    const index = this.#pending++;
-    if (index === this.#orders.length) this.#job.use(COLUMN_BYTES);
-    this.#bounds[2 * index + 1] = nameEnd;
-    this.#bounds[2 * index + 2] = end;
-    this.#orders[index] = element.order;
-    this.#scores[index] = element.score;
-    this.#length = end;
+    this.pending.add(element);
   }
 
   *flush(): Steps {
@@ -70,9 +53,11 @@ export class ElementSorter implements ElementSink {
   }
 
   *#drainPending(sink: ElementSink, countMax: number): Steps {
-    const { indexes, ends } = intoBuckets(this.#orders, this.#pending, this.#direction);
-    const compare = (a: number, b: number): number => this.#direction * this.#compare(a, b);
-    for (const [start, end] of sortShortBuckets(indexes, ends, compare)) {
+    const { pending } = this;
+    const { indexes, ends } = intoBuckets(pending, this.#direction);
+    const compare = (a: number, b: number): number => this.#direction * pending.compare(a, b);
+    const count = Math.min(countMax, indexes.length) | 0;
+    for (const [start, end] of sortShortBuckets(indexes, ends, count, compare)) {
       // Slices first, so that the step for the whole bucket is short.
       for (let at = start; at < end; at += SLICE_ELEMENTS) {
         mergeSort(indexes.subarray(at, Math.min(end, at + SLICE_ELEMENTS)), compare);
@@ -80,48 +65,37 @@ export class ElementSorter implements ElementSink {
       }
       if (end - start > SLICE_ELEMENTS) mergeSort(indexes.subarray(start, end), compare);
     }
-    const count = Math.min(countMax, indexes.length);
-    for (let at = 0; at < count; at++) {
-      if (at % MERGED_PER_STEP === 0) yield;
-      sink.add(this.#show(indexes[at]!));
+    yield* this.#passPending(sink, count, indexes);
+  }
+
+  *#passPending(sink: ElementSink, count: number, indexes?: Uint32Array): Steps {
+    for (let at = 0; at < count; ) {
+      if (count > MERGED_PER_STEP) yield;
+      at = this.#passSome(sink, at, Math.min(count, at + MERGED_PER_STEP), indexes);
       if (sink.isFull) yield* sink.flush();
     }
-    this.#pending = 0;
-    this.#length = 0;
+    this.pending.clear();
   }
 
-  #show(index: number): JobElement {
-    const bounds = this.#bounds;
-    const nameEnd = bounds[2 * index + 1]!;
-    countWork(1);
-    this.#shown.order = this.#orders[index]!;
-    this.#shown.score = this.#scores[index]!;
-    return this.#shown
-      .setName(this.#bytes, bounds[2 * index]!, nameEnd)
-      .setValue(this.#bytes, nameEnd, bounds[2 * index + 2]!);
+  /** Returns how far it has come before the sink was full. */
+  #passSome(sink: ElementSink, start: number, end: number, indexes?: Uint32Array): number {
+    let at = start;
+    do sink.add(this.pending.show(indexes === undefined ? at : indexes[at]!));
+    while (++at < end && !sink.isFull);
+    return at;
   }
 
-  #compare(a: number, b: number): number {
-    const orders = this.#orders;
-    if (orders[a] !== orders[b]) return orders[a]! < orders[b]! ? -1 : 1;
-    return this.#compareStrings(2 * a, 2 * b) || this.#compareStrings(2 * a + 1, 2 * b + 1);
-  }
-
-  /** Compares the names or values that begin at two bounds. */
-  #compareStrings(a: number, b: number): number {
-    const bounds = this.#bounds;
-    const aBytes = bounds[a + 1]! - bounds[a]!;
-    const bBytes = bounds[b + 1]! - bounds[b]!;
-    const common = Math.min(aBytes, bBytes);
-    return (
-      compareBytes(this.#bytes, bounds[a]!, this.#bytes, bounds[b]!, common) || aBytes - bBytes
-    );
+  /** Passes the elements on as they came. REQUIRES: there are no runs. */
+  *drainUnsorted(sink: ElementSink): Steps {
+    yield* this.#passPending(sink, this.pending.count);
+    this.pending.discard();
   }
 
   /** Passes the elements on in order: all, or the first `countMax`. */
   *drain(sink: ElementSink, countMax = Infinity): Steps {
-    if (this.#runs.length === 0) return yield* this.#drainPending(sink, countMax);
-    yield* this.flush();
+    yield* this.hasRuns ? this.flush() : this.#drainPending(sink, countMax);
+    this.pending.discard();
+    if (!this.hasRuns) return;
     for (let groups = this.#groups(); groups.length > 1; groups = this.#groups()) {
       this.#runs = [];
       for (const group of groups) {
@@ -165,19 +139,21 @@ export class ElementSorter implements ElementSink {
 }
 
 /**
- * Sorts indexes [0, count) into as many buckets, each for an equal range of orders. Hashes, and most scores, leave little to
+ * Sorts the indexes of the elements into as many buckets, each for an equal range of orders. Hashes, and most scores, leave little to
  * compare after that. Bucket i ends at ends[i].
  */
-function intoBuckets(orders: readonly number[], count: number, direction: 1 | -1) {
+function intoBuckets(elements: ElementTable, direction: 1 | -1) {
+  const { count } = elements;
   let least = Infinity;
   let most = -Infinity;
   for (let index = 0; index < count; index++) {
-    least = Math.min(least, direction * orders[index]!);
-    most = Math.max(most, direction * orders[index]!);
+    least = Math.min(least, direction * elements.orderAt(index));
+    most = Math.max(most, direction * elements.orderAt(index));
   }
   // Without a finite range all come into bucket 0.
   const scale = (count - 1) / (most - least);
-  const bucketOf = (index: number): number => ((direction * orders[index]! - least) * scale) | 0;
+  const bucketOf = (index: number): number =>
+    ((direction * elements.orderAt(index) - least) * scale) | 0;
   const ends = new Uint32Array(count + 1);
   for (let index = 0; index < count; index++) ends[bucketOf(index) + 1]!++;
   for (let bucket = 1; bucket <= count; bucket++) ends[bucket]! += ends[bucket - 1]!;
@@ -186,28 +162,42 @@ function intoBuckets(orders: readonly number[], count: number, direction: 1 | -1
   return { indexes, ends };
 }
 
-/** Returns the other buckets. */
+type CompareIndexes = (a: number, b: number) => number;
+
+/** Sorts as much as the first `count` elements need. Returns the long buckets, which the caller has to sort. */
 function sortShortBuckets(
   indexes: Uint32Array,
   ends: Uint32Array,
-  compare: (a: number, b: number) => number,
+  count: number,
+  compare: CompareIndexes,
 ) {
   const long: [start: number, end: number][] = [];
-  for (let bucket = 0, start = 0; start < indexes.length; start = ends[bucket++]!) {
+  for (let bucket = 0, start = 0; start < count; start = ends[bucket++]!) {
     const end = ends[bucket]!;
-    if (end - start > SHORT_BUCKET_MAX) {
-      long.push([start, end]);
-      continue;
-    }
-    for (let next = start + 1; next < end; next++) {
-      const index = indexes[next]!;
-      let at = next;
-      for (; at > start && compare(indexes[at - 1]!, index) > 0; at--)
-        indexes[at] = indexes[at - 1]!;
-      indexes[at] = index;
-    }
+    if (Math.min(end, count) - start > SHORT_BUCKET_MAX) long.push([start, end]);
+    else
+      for (let next = start + 1; next < end; next++)
+        insertSorted(indexes, start, Math.min(next, count), indexes[next]!, compare);
   }
   return long;
+}
+
+/** Inserts `index` into the sorted indexes[start, end), after equal ones. Overwrites indexes[end]. */
+function insertSorted(
+  indexes: Uint32Array,
+  start: number,
+  end: number,
+  index: number,
+  compare: CompareIndexes,
+): void {
+  let low = start;
+  // Most elements belong at the end.
+  for (let high = end, middle = end - 1; low < high; middle = (low + high) >>> 1) {
+    if (compare(indexes[middle]!, index) > 0) high = middle;
+    else low = middle + 1;
+  }
+  for (let at = end; at > low; at--) indexes[at] = indexes[at - 1]!;
+  indexes[low] = index;
 }
 
 /** Runs by their current elements. */

@@ -48,14 +48,6 @@ export class JobElement {
     return this;
   }
 
-  /** Returns another element that shows the same bytes. */
-  clone(): JobElement {
-    const other = new JobElement().setName(this.bytes, this.from, this.to);
-    other.order = this.order;
-    other.score = this.score;
-    return other.setValue(this.valueBytes, this.valueFrom, this.valueTo);
-  }
-
   get encodedBytesMax(): number {
     return HEADER_BYTES_MAX + this.to - this.from + this.valueTo - this.valueFrom;
   }

@@ -8,9 +8,15 @@
  * and again after each interrupt.
  */
 
+import { INVARIANTS } from "../../base/assert.ts";
 import type { Clock } from "../../base/clock.ts";
+import {
+  giveBuffer,
+  POOLED_BYTES,
+  POOLED_BYTES_MAX,
+  takeBuffer,
+} from "../../base/memory/buffer-pool.ts";
 import type { MemoryAccount } from "../../base/memory/memory-account.ts";
-import { newSpareList } from "../../base/memory/slab-pool.ts";
 import { countWork, showProgress } from "../../base/progress.ts";
 import { RecordType } from "../../base/record/record.ts";
 import { OUT_OF_MEMORY } from "../../base/reply-errors.ts";
@@ -68,15 +74,24 @@ export const NO_OUTLET: Outlet = {
   },
 };
 
-export const bothOutlets = (one: Outlet, other: Outlet): Outlet => ({
-  get isFull() {
-    return one.isFull || other.isFull;
-  },
-  *flush() {
-    if (one.isFull) yield* one.flush();
-    if (other.isFull) yield* other.flush();
-  },
-});
+export class BothOutlets implements Outlet {
+  readonly #one: Outlet;
+  readonly #other: Outlet;
+
+  constructor(one: Outlet, other: Outlet) {
+    this.#one = one;
+    this.#other = other;
+  }
+
+  get isFull(): boolean {
+    return this.#one.isFull || this.#other.isFull;
+  }
+
+  *flush(): Steps {
+    if (this.#one.isFull) yield* this.#one.flush();
+    if (this.#other.isFull) yield* this.#other.flush();
+  }
+}
 
 /** A loop over indexes [from, to). */
 export interface JobLoop<T> {
@@ -116,11 +131,9 @@ const BYTES_FREE = 1 << 20;
 const BYTES_WITHOUT_DEPOSIT = 32 * 1024;
 /** Share of the budget that a job waits for at most. */
 const RESERVED_SHARE = 0.5;
-export const BLOCK_BYTES = 16 * 1024;
-const SPARE_BLOCKS_MAX = 64;
-const BUFFER_BYTES_MIN = 512;
-
-const spareBlocks = newSpareList();
+export const BLOCK_BYTES = POOLED_BYTES;
+/** The sizes of a growing block. All but the first come from the pool. */
+const GROWN_BYTES = [512, BLOCK_BYTES, 4 * BLOCK_BYTES, POOLED_BYTES_MAX];
 
 export class Job {
   readonly parts: JobParts;
@@ -213,27 +226,27 @@ export class Job {
     this.#usedBytes += bytes;
   }
 
-  /** Returns a buffer of at least `bytes` that begins with the content of `buffer`. */
-  grow(buffer: Buffer, bytes: number): Buffer {
-    const larger = Buffer.allocUnsafe(Math.max(bytes, 2 * buffer.length, BUFFER_BYTES_MIN));
-    buffer.copy(larger);
-    this.use(larger.length - buffer.length);
+  /** Exchanges a block for one of at least `bytes` that begins with the same content. */
+  grow(block: Buffer, bytes: number): Buffer {
+    const size = GROWN_BYTES.find((each) => each >= bytes) ?? Math.max(bytes, 2 * block.length);
+    const larger = this.takeBlock(size);
+    if (block.length > 0) block.copy(larger);
+    this.giveBlock(block);
     return larger;
   }
 
-  /** Returns memory for elements. Blocks of BLOCK_BYTES are used again, and longer ones freed at once: the collector would free them too late. */
+  /** Returns memory for elements. giveBlock() pools it or frees it at once: the collector would free it too late. */
   takeBlock(bytes: number): Buffer {
     this.use(bytes);
     if (bytes < BLOCK_BYTES) return Buffer.allocUnsafe(bytes);
-    const spare = bytes === BLOCK_BYTES ? spareBlocks.pop() : undefined;
-    return spare ?? Buffer.from(new ArrayBuffer(bytes));
+    return GROWN_BYTES.includes(bytes) ? takeBuffer(bytes) : Buffer.from(new ArrayBuffer(bytes));
   }
 
   giveBlock(block: Buffer): void {
     this.use(-block.length);
+    if (INVARIANTS) block.fill(0xdb);
     if (block.length < BLOCK_BYTES) return;
-    if (block.length === BLOCK_BYTES && spareBlocks.length < SPARE_BLOCKS_MAX)
-      spareBlocks.push(block);
+    if (GROWN_BYTES.includes(block.length)) giveBuffer(block);
     else (block.buffer as ArrayBuffer).transfer(0);
   }
 

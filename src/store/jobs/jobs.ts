@@ -225,6 +225,7 @@ export class Jobs {
     const work = this.#parts.work();
     const job = new Job(this.#parts, work, plan);
     job.reservedBytes = reservedBytes;
+    this.#parts.records.replacesStrings = false;
     const steps = plan.steps(job);
     try {
       for (;;) {

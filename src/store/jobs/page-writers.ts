@@ -3,8 +3,9 @@
  * members one by one would log a page for each. The formats are those of store/collections.
  */
 
-import { copyBytes, copyFewBytes } from "../../base/bytes/bytes.ts";
+import { bufferOf, copyBytes, copyFewBytes } from "../../base/bytes/bytes.ts";
 import { writeVarint } from "../../base/bytes/varint.ts";
+import { giveBuffer, takeBuffer } from "../../base/memory/buffer-pool.ts";
 import { CHUNK_BYTES } from "../../base/record/record.ts";
 import { TIME_BYTES } from "../types/collections/field-expiries.ts";
 import {
@@ -56,7 +57,7 @@ export const COLUMN_BYTES = 3;
 /** A page that is being filled. */
 class OpenPage {
   readonly page = new Page();
-  readonly bytes = Buffer.alloc(PAGE_BYTES_MAX);
+  readonly bytes = takeBuffer(PAGE_BYTES_MAX);
   /** In a tree: the elements in or below the page, and their least key. */
   below = 0;
   key = NO_KEY;
@@ -205,6 +206,7 @@ export class HashedWriter extends PageWriter {
 
   finish(): void {
     while (this.#start < 2 ** 32) this.#closePage();
+    giveBuffer(this.#open.bytes);
   }
 }
 
@@ -231,8 +233,7 @@ export class OrderedWriter extends PageWriter {
     if (order >= 0) leaf.bytes[at]! |= 0x80;
     else for (let i = at; i < at + SCORE_BYTES; i++) leaf.bytes[i]! ^= 0xff;
     copyFewBytes(bytes, from, end, leaf.bytes, at + SCORE_BYTES);
-    if (leaf.below === 1)
-      leaf.key = { bytes: Buffer.from(leaf.bytes.subarray(at, at + length)), isCut };
+    if (leaf.below === 1) leaf.key = { bytes: bufferOf(leaf.bytes, at, at + length), isCut };
   }
 
   /** The element's order is the expiry of a field, and its name is from HashedWriter.showStoredName(). */
@@ -241,8 +242,7 @@ export class OrderedWriter extends PageWriter {
     const length = TIME_BYTES + to - from;
     const at = writeVarint(leaf.bytes, this.#append(0, stringBytes(length), 1), length + 1);
     copyBytes(bytes, from, to, leaf.bytes, leaf.bytes.writeUIntBE(order, at, TIME_BYTES));
-    if (leaf.below === 1)
-      leaf.key = { bytes: Buffer.from(leaf.bytes.subarray(at, at + length)), isCut: false };
+    if (leaf.below === 1) leaf.key = { bytes: bufferOf(leaf.bytes, at, at + length), isCut: false };
   }
 
   /** Appends a body that stands for `count` elements. Returns where the caller writes it. */
@@ -275,5 +275,6 @@ export class OrderedWriter extends PageWriter {
   finish(): void {
     for (let level = 0; level < this.#levels.length - 1; level++) this.#close(level);
     this.root.ordered.top = this.#stage(this.#levels.length - 1);
+    for (const { bytes } of this.#levels) giveBuffer(bytes);
   }
 }

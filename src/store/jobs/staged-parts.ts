@@ -13,6 +13,7 @@ import {
 } from "../../base/record/record.ts";
 import { COLLECTIONS_FORMAT } from "../../wal/frame.ts";
 import { refuseMoreParts } from "../records/long-keys.ts";
+import { NO_BYTES } from "../types/collections/page.ts";
 import type { Job, Outlet, Steps } from "./job.ts";
 
 /** Bytes of log that one step writes, about. */
@@ -24,7 +25,7 @@ export class StagedParts implements Outlet {
   /** 0 until the first flush. */
   #version = 0;
   /** Parts that are not written yet: part i is bytes[offsets[i], offsets[i + 1]). */
-  #bytes: Buffer = Buffer.alloc(0);
+  #bytes = NO_BYTES;
   readonly #offsets = [0];
   readonly #numbers: number[] = [];
   #addedCount = 0;
@@ -69,6 +70,8 @@ export class StagedParts implements Outlet {
     }
     this.#numbers.length = 0;
     this.#offsets.length = 1;
+    this.#job.giveBlock(this.#bytes);
+    this.#bytes = NO_BYTES;
   }
 
   #begin(): void {

@@ -54,7 +54,8 @@ import { ScannedKey } from "./scanned-key.ts";
 export const POSITIONS = SLOT_COUNT * SLOT_POSITIONS;
 /** A page of a scan ends behind the key or element with which it reaches so many bytes. */
 export const SCAN_BYTES_MAX = 512 * 1024;
-const CHAIN_POSITIONS = SLOT_POSITIONS / SLOT_CHAINS;
+/** With a double here, the compiler discards the code of a page again and again (`bench commands --only scan`). */
+const CHAIN_POSITIONS = (SLOT_POSITIONS / SLOT_CHAINS) | 0;
 /** Records of tables that one page looks at beyond what it returns: tombstones, chunks, overwritten ones. */
 const EXAMINED_MAX = 4096;
 /** Pages without a key after which the search for a random one goes on in another turn. */
@@ -414,11 +415,11 @@ export class KeyScan {
       return remembered;
     candidates.begin(chain);
     for (const resident of unflushed) {
-      if (!resident.memory.isUsed(chain)) continue;
+      if (!resident.memory.usedChains.has(chain)) continue;
       const first = candidates.count;
       candidates.addAll(resident);
       if (isSettled && this.#areAllGone(candidates, first)) {
-        resident.memory.markUnused(chain);
+        resident.memory.usedChains.delete(chain);
         this.#examined += candidates.count - first;
         candidates.count = first;
       }
@@ -633,11 +634,12 @@ const keysBefore = new Float64Array(SLOT_COUNT + 1);
 
 /** Fills keysBefore for `count` slots from `first` on. Returns the sum of all. */
 function sumKnownKeys(counts: KeyCounts, moves: SlotMoves, first: number, count: number): number {
+  const { isIdle } = moves;
   let total = 0;
   for (let index = 0; index < count; index++) {
     const known = counts.known(first + index);
     // The known count can be negative: a deletion may be counted before the write of the key is resolved.
-    if (known > 0 && !moves.isImporting(first + index)) total += known;
+    if (known > 0 && (isIdle || !moves.isImporting(first + index))) total += known;
     keysBefore[index + 1] = total;
   }
   return total;
@@ -650,19 +652,15 @@ function isBehind(position: number, slotStart: number): boolean {
 
 /** Returns `end` if no segment uses a chain from `start` up to it. */
 function firstUsedChain(unflushed: readonly Resident[], start: number, end: number): number {
-  for (let chain = start; chain < end; chain = (chain | 31) + 1) {
-    let used = 0;
-    for (let index = 0; index < unflushed.length; index++)
-      used |= unflushed[index]!.memory.usedChains[chain >>> 5]!;
-    used >>= chain & 31;
-    if (used !== 0) return Math.min(end, chain + 31 - Math.clz32(used & -used));
-  }
-  return end;
+  let first = end;
+  for (let index = unflushed.length - 1; index >= 0; index--)
+    first = unflushed[index]!.memory.usedChains.firstIn(start, first);
+  return first;
 }
 
 function headsOf(unflushed: readonly Resident[], chain: number): number[] {
   return unflushed.flatMap(({ segment, memory }) =>
-    memory.isUsed(chain) ? [segment.number, memory.headOf(chain)] : [],
+    memory.usedChains.has(chain) ? [segment.number, memory.headOf(chain)] : [],
   );
 }
 

@@ -4,7 +4,7 @@
  * Hot: the names of many keys share a buffer, since a Buffer for each costs more than finding it (`bench tables`).
  * The fields are only declared, which saves a call of their initializer.
  */
-import { copyFewBytes } from "../../base/bytes/bytes.ts";
+import { bufferOf, copyFewBytes } from "../../base/bytes/bytes.ts";
 import type { RecordView } from "../../lsm/keys/order-key.ts";
 import { contentOf } from "../types/collections/root.ts";
 
@@ -41,9 +41,7 @@ export class ScannedKey {
 
   /** A new copy of the name. */
   get key(): Buffer {
-    const key = Buffer.allocUnsafe(this.end - this.start);
-    copyFewBytes(this.bytes, this.start, this.end, key, 0);
-    return key;
+    return bufferOf(this.bytes, this.start, this.end);
   }
 
   /** The bytes that the key adds to its page. */

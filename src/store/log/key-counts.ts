@@ -58,9 +58,10 @@ export class KeyCounts {
   /** Sum of the known counts of a space's slots whose keys can be seen, or of other counts by slot. */
   visible(space: number, moves: SlotMoves, keys: Float64Array = this.#known): number {
     const end = endSlotOf(space);
+    const { isIdle } = moves;
     let total = 0;
     for (let slot = firstSlotOf(space); slot < end; slot++)
-      if (moves.isIdle || !moves.isImporting(slot)) total += keys[slot]!;
+      if (isIdle || !moves.isImporting(slot)) total += keys[slot]!;
     return total;
   }
 

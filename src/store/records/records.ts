@@ -12,7 +12,7 @@
  */
 
 import { assert } from "../../base/assert.ts";
-import { copyBytes } from "../../base/bytes/bytes.ts";
+import { bufferOf, copyBytes } from "../../base/bytes/bytes.ts";
 import { DiskFullError } from "../../base/errors.ts";
 import { countBytes, countWork } from "../../base/progress.ts";
 import type { HashSeed } from "../../base/record/order-hash.ts";
@@ -82,8 +82,10 @@ export class Records {
   readonly #writer: RecordWriter;
   /** False while a unit runs again after a wait: cold-reads.ts counts its blocks to see whether it gets on. */
   mayCache = true;
-  /** True within a command that writes. It will replace a string that it reads, as a rule. */
+  /** True within a command that writes. */
   isWriteCommand = false;
+  /** True if the command will replace a string that it reads, as a rule. A job only reads its sources. */
+  replacesStrings = false;
   /** A deletion is being written, or has been interrupted. It may use the last room on the disk. */
   isFreeing = false;
   /** See Databases.guardOthers(). */
@@ -196,7 +198,7 @@ export class Records {
 
   copySelectedKey(): Buffer {
     const { bytes, keyStart, keyEnd } = this.query;
-    return Buffer.from(bytes.subarray(keyStart, keyEnd));
+    return bufferOf(bytes, keyStart, keyEnd);
   }
 
   /** Works out the slot of the selection: a key that memory knows can be read without. */
@@ -332,7 +334,7 @@ export class Records {
   }
 
   #cache(view: RecordView): void {
-    if (this.isWriteCommand && view.type === RecordType.VALUE) return;
+    if (this.replacesStrings && view.type === RecordType.VALUE) return;
     const position = this.#memtable.imageWriter.addClean(this.query, this.#indexHash, view);
     if (position === 0) return;
     this.foundPosition = position;

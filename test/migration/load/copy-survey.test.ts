@@ -163,7 +163,7 @@ test.each<[string, () => Piece]>([
 
 test.each<[string, () => Piece]>([
   ["hash", () => hash("key", 4000, 500)],
-  ["sorted set", () => sortedSet("key", 10_000, 16)],
+  ["sorted set", () => sortedSet("key", 20_000, 16)],
 ])("the estimate has room for a %s that is sorted on disk", async (_name, item) => {
   const bytes = rdbOf(MAGIC, item());
   const { peakBytes } = (await dryRun(bytes)).survey;

@@ -4,6 +4,7 @@
  */
 import { afterEach, describe, expect, test } from "bun:test";
 import { Refusal } from "../../../src/base/reply-errors.ts";
+import { CHAIN_COUNT } from "../../../src/lsm/memtable/memory-segment.ts";
 import type { Store } from "../../../src/store/store.ts";
 import { UnitWork } from "../../../src/store/units/interrupt.ts";
 import { partsOf } from "../../support/store-parts.ts";
@@ -431,7 +432,7 @@ describe.each([
 ])("keys that are deleted in memory, %s", (_, removeAll) => {
   const usedChainCount = ({ store }: StoreFixture) =>
     partsOf(store).segments.unflushed.flatMap(({ memory }) =>
-      [...memory.usedChains].filter(Boolean),
+      [...Array(CHAIN_COUNT).keys()].filter((chain) => memory.usedChains.has(chain)),
     ).length;
 
   test("only one scan visits them, and they are listed when they come back", async () => {

@@ -3,7 +3,9 @@
 export type InfoField = readonly [name: string, value: string | number];
 
 export function sectionText(head: string, fields: readonly InfoField[]): string {
-  return `# ${head}\r\n${fields.map(([name, value]) => `${name}:${value}\r\n`).join("")}`;
+  let text = `# ${head}\r\n`;
+  for (const field of fields) text += `${field[0]}:${field[1]}\r\n`;
+  return text;
 }
 
 const UNITS = ["K", "M", "G", "T", "P"];
@@ -34,10 +36,7 @@ export function percentText(part: number, whole: number): string {
 
 /** Returns a field with the value 0 for each of the names, which are divided by spaces. */
 export function zeros(names: string): InfoField[] {
-  return names
-    .trim()
-    .split(/\s+/)
-    .map((name) => [name, 0]);
+  return names.split(" ").map((name) => [name, 0]);
 }
 
 /** Returns a text without the line ends that would end a field or an error reply. */

@@ -10,6 +10,8 @@
  *
  * Hot: open and save allocate nothing, unless the collection changes its form.
  */
+
+import { bufferOf } from "../../../base/bytes/bytes.ts";
 import { freeBuffer } from "../../../base/memory/slab-pool.ts";
 import { countWork } from "../../../base/progress.ts";
 import { ANY_SIZE_FORMAT } from "../../../base/record/formats.ts";
@@ -53,8 +55,10 @@ export const wrongTypeOf = (record: RecordView): CommandError =>
 /** Above this a collection gets pages of its own, and below that it is one page again. Tuning, not format. */
 export const PACKED_BYTES_MAX = 4096;
 const PACKED_BYTES_AGAIN = 1024;
-/** So many elements without long strings are read in well under a millisecond. */
-const SHORT_COUNT_MAX = 128;
+/** A page may be so long if it is written at once, or keeps the order of a `listpack`. */
+export const LONG_PACKED_BYTES_MAX = 8192;
+/** So many elements without long strings make a reply of at most 3 MB. */
+const SHORT_COUNT_MAX = 2048;
 const SAMPLED_PARTS = 16;
 
 /** How large a collection may be before OBJECT ENCODING names the other encoding: Redis's directives. */
@@ -404,7 +408,7 @@ export abstract class Collection {
     const copy = this.#shownCopy;
     this.bytes = NO_BYTES;
     this.#shownCopy = undefined;
-    return bytes === copy ? copy : Buffer.from(bytes.subarray(from, to));
+    return bytes === copy ? copy : bufferOf(bytes, from, to);
   }
 
   /** Frees that string if it is a long one. Otherwise it would survive young collections (`bench memory --only queue`). */
@@ -448,6 +452,12 @@ export abstract class Collection {
   replace(expiry: number): void {
     this.#find();
     this.#clear(expiry);
+  }
+
+  /** Returns the empty page after replace(), for a caller that writes the elements itself. */
+  beginPage(encoding: number): Page {
+    this.page.encoding = encoding;
+    return this.page;
   }
 
   #find(): void {

@@ -23,7 +23,7 @@ export const ENCODING_DIRECTIVES = [
   ["zset-max-listpack-value", "sortedSetBytes"],
 ] as const;
 
-/** Each has some 40 KB: those of a command with many keys are not kept. */
+/** Each has 40 to 100 KB: those of a command with many keys are not kept. */
 const KEPT_MAX = 8;
 
 /** A unit removes expired fields until it has written so much. */

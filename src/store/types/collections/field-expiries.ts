@@ -2,7 +2,7 @@
  * The fields of a hash that expire, earliest first: ordered pages whose keys are the expiry (u48, big-endian) and the name as its
  * hashed page holds it, a string or a reference. So one descent counts the fields that have expired.
  */
-import { copyBytes } from "../../../base/bytes/bytes.ts";
+import { copyFewBytes } from "../../../base/bytes/bytes.ts";
 import { OrderedPages } from "./ordered-pages.ts";
 import { fieldExpiryAt, PAGE_BYTES_MAX, type Page } from "./page.ts";
 import type { Parts } from "./parts.ts";
@@ -11,13 +11,21 @@ import type { Root } from "./root.ts";
 export const TIME_BYTES = 6;
 
 const key = Buffer.alloc(PAGE_BYTES_MAX);
+const keyView = new DataView(key.buffer, key.byteOffset);
+
+function writeTime(ms: number): void {
+  keyView.setUint16(0, (ms / 2 ** 32) | 0);
+  keyView.setInt32(2, ms | 0);
+}
+
+const keyTime = (): number => keyView.getUint16(0) * 2 ** 32 + keyView.getUint32(2);
 
 /** Writes the key of a field, and returns its length. */
 function writeKey(page: Page, index: number): number {
   const start = page.bodyAt(index);
   const end = page.readString(start);
-  key.writeUIntBE(fieldExpiryAt(page.bytes, end), 0, TIME_BYTES);
-  copyBytes(page.bytes, start, end, key, TIME_BYTES);
+  writeTime(fieldExpiryAt(page.bytes, end));
+  copyFewBytes(page.bytes, start, end, key, TIME_BYTES);
   return TIME_BYTES + end - start;
 }
 
@@ -32,7 +40,7 @@ export class FieldExpiries {
   add(root: Root, page: Page, index: number): void {
     this.#ordered.openCounting(root.ordered);
     this.#ordered.add(key, 0, writeKey(page, index));
-    const expiry = key.readUIntBE(0, TIME_BYTES);
+    const expiry = keyTime();
     if (root.earliestExpiry === 0 || expiry < root.earliestExpiry) root.earliestExpiry = expiry;
   }
 
@@ -40,14 +48,14 @@ export class FieldExpiries {
   remove(root: Root, page: Page, index: number): void {
     this.#ordered.openCounting(root.ordered);
     this.#ordered.removeKey(key, 0, writeKey(page, index));
-    if (key.readUIntBE(0, TIME_BYTES) === root.earliestExpiry)
+    if (keyTime() === root.earliestExpiry)
       root.earliestExpiry = this.#ordered.count === 0 ? 0 : this.expiryAt(0);
   }
 
   /** Returns the number of fields that have expired at `nowMs`. They have the lowest ranks. */
   countExpired(root: Root, nowMs: number): number {
     this.#ordered.openCounting(root.ordered);
-    key.writeUIntBE(nowMs + 1, 0, TIME_BYTES);
+    writeTime(nowMs + 1);
     return this.#ordered.rankOf(key, 0, TIME_BYTES);
   }
 
@@ -66,7 +74,7 @@ export class FieldExpiries {
 
   expiryAt(rank: number): number {
     const { bytes, from } = this.keyAt(rank);
-    copyBytes(bytes, from, from + TIME_BYTES, key, 0);
-    return key.readUIntBE(0, TIME_BYTES);
+    copyFewBytes(bytes, from, from + TIME_BYTES, key, 0);
+    return keyTime();
   }
 }

@@ -6,7 +6,7 @@
  * Hot: select and put allocate nothing unless a string is long.
  */
 import { copyBytes } from "../../../base/bytes/bytes.ts";
-import type { CollectionParts } from "./collection.ts";
+import { type CollectionParts, LONG_PACKED_BYTES_MAX, PACKED_BYTES_MAX } from "./collection.ts";
 import { FieldExpiries, TIME_BYTES } from "./field-expiries.ts";
 import { INLINE_BYTES_MAX, referredLength } from "./long-strings.ts";
 import { NamedCollection } from "./named-collection.ts";
@@ -41,6 +41,8 @@ export class Hash extends NamedCollection {
   skipsLongValues = false;
   /** Where the page refers to the shown value, if that was skipped. */
   #skippedAt = -1;
+  /** Holds the shown value if that has records of its own, and fits. */
+  #longValue: Buffer | undefined = undefined;
   readonly #expiries = new FieldExpiries(this.pages);
 
   constructor(parts: CollectionParts) {
@@ -111,7 +113,9 @@ export class Hash extends NamedCollection {
   /** Reads the shown value if it was skipped. */
   readValue(): void {
     if (this.#skippedAt < 0) return;
-    this.valueBytes = this.strings.read(this.valueBytes, this.#skippedAt);
+    this.#longValue ??= Buffer.allocUnsafeSlow(PAGE_BYTES_MAX);
+    const target = this.valueTo <= PAGE_BYTES_MAX ? this.#longValue : undefined;
+    this.valueBytes = this.strings.read(this.valueBytes, this.#skippedAt, target);
     this.#skippedAt = -1;
   }
 
@@ -138,13 +142,23 @@ export class Hash extends NamedCollection {
   /** Gives the selected field the value[start, end). `expiry` is 0 or lies in the future. */
   put(value: Uint8Array, start: number, end: number, expiry = 0): void {
     const nameBytes = this.nameEnd - this.nameStart;
-    this.makeRoom(stringBytes(nameBytes) + stringBytes(end - start));
+    const { hashEntries, hashBytes } = this.store.limits;
+    const isTooLong = end - start > hashBytes || nameBytes > hashBytes;
+    if (this.root === undefined)
+      this.#makeRoom(stringBytes(nameBytes) + stringBytes(end - start), isTooLong);
     if (expiry !== 0 && this.root === undefined) this.becomeLarge();
     if (this.root === undefined) this.#putSmall(value, start, end);
     else this.#putLarge(value, start, end, expiry);
-    const { hashEntries, hashBytes } = this.store.limits;
-    if (this.count > hashEntries || end - start > hashBytes || nameBytes > hashBytes)
-      this.addEncoding(EncodingFlag.LARGE);
+    if (this.count > hashEntries || isTooLong) this.addEncoding(EncodingFlag.LARGE);
+  }
+
+  /** Hashed pages lose the order of the fields. So a `listpack` stays one page for longer, and is a `hashtable` after that. */
+  #makeRoom(size: number, isTooLong: boolean): void {
+    this.makeRoom(
+      size,
+      this.page.encoding === 0 && !isTooLong ? LONG_PACKED_BYTES_MAX : PACKED_BYTES_MAX,
+    );
+    if (this.root !== undefined) this.addEncoding(EncodingFlag.LARGE);
   }
 
   #putSmall(value: Uint8Array, start: number, end: number): void {

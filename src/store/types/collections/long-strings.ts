@@ -56,6 +56,9 @@ export const sweptFrom = (number: number, piece: Uint8Array): number => {
 export class LongStrings {
   readonly #parts: Parts;
   #state: StringsState = { given: 0, free: 0 };
+  /** Holds the first strings that a command writes. A buffer for each would cost a third of an HSET of 5 KB. */
+  #copies: Buffer | undefined = undefined;
+  #copiedBytes = 0;
   /** True if free pieces with bytes have been seen since open(). */
   hasPiecesToEmpty = false;
 
@@ -65,6 +68,7 @@ export class LongStrings {
 
   open(state: StringsState): void {
     this.#state = state;
+    this.#copiedBytes = 0;
     this.hasPiecesToEmpty = false;
   }
 
@@ -109,9 +113,10 @@ export class LongStrings {
     const numbers = Array.from({ length: pieces }, () => this.#take());
     for (const [index, number] of numbers.entries()) {
       const from = start + index * PIECE_BYTES;
-      const given = bytes.subarray(from, Math.min(end, from + PIECE_BYTES));
-      const piece = pieces > 1 ? given : allocatePassing(given.length);
-      if (piece !== given) piece.set(given);
+      const piece =
+        pieces > 1
+          ? bytes.subarray(from, Math.min(end, from + PIECE_BYTES))
+          : this.#copy(bytes, start, end);
       this.#parts.writeBytes(STRINGS_BASE + number, piece, numbers[index + 1] ?? 0);
     }
     const reference = Buffer.alloc(REFERENCE_BYTES);
@@ -121,11 +126,25 @@ export class LongStrings {
     return reference;
   }
 
-  /** The string that a page refers to at bytes[at]. */
-  read(bytes: Uint8Array, at: number): Buffer {
-    const text = allocatePassing(referredLength(bytes, at));
+  /** Returns a copy that is valid until the next open(). */
+  #copy(bytes: Uint8Array, start: number, end: number): Buffer {
+    this.#copies ??= Buffer.allocUnsafeSlow(PIECE_BYTES);
+    const at = this.#copiedBytes;
+    this.#copiedBytes += end - start;
+    const copy =
+      this.#copiedBytes <= PIECE_BYTES
+        ? this.#copies.subarray(at, this.#copiedBytes)
+        : allocatePassing(end - start);
+    copyBytes(bytes, start, end, copy, 0);
+    return copy;
+  }
+
+  /** The string that a page refers to at bytes[at]: at the start of `target`, or in a buffer of its own. */
+  read(bytes: Uint8Array, at: number, target?: Buffer): Buffer {
+    const length = referredLength(bytes, at);
+    const text = target ?? allocatePassing(length);
     let number = referredPiece(bytes, at);
-    for (let filled = 0; filled < text.length; ) {
+    for (let filled = 0; filled < length; ) {
       const record = this.#piece(number);
       copyBytes(record, LINK_BYTES, record.length, text, filled);
       filled += record.length - LINK_BYTES;

@@ -536,6 +536,11 @@ export class Page {
     return at;
   }
 
+  /** Makes the columns for `count` elements at once. REQUIRES: the page has just begun. */
+  reserve(count: number): void {
+    this.#addPlaces((count + PLACES - 1) & ~(PLACES - 1));
+  }
+
   #addPlaces(count: number): void {
     const { bytes } = this;
     const offsets = this.#offsets;

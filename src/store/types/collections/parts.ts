@@ -180,8 +180,8 @@ export class Parts {
   #era = 1;
   /** The stamp of the records up to which they are valid; −1: only for the current command. */
   #stamp = -1;
-  /** Whether one of them has more memory than is kept. */
-  #hasLongPage = false;
+  /** Those of them that have had more memory than is kept. */
+  readonly #longParts = new Set<Part>();
   /** Grows with each call that may change a page. */
   changes = 0;
 
@@ -223,8 +223,12 @@ export class Parts {
       this.#changedByNumber = undefined;
     }
     this.#changedCount = 0;
-    if (this.#hasLongPage) this.#atHand.fill(NO_PART);
-    this.#hasLongPage = false;
+    if (this.#longParts.size > 0) this.#emptyLongParts();
+  }
+
+  #emptyLongParts(): void {
+    for (const part of this.#longParts) part.empty();
+    this.#longParts.clear();
   }
 
   #noteChange(): void {
@@ -279,7 +283,7 @@ export class Parts {
     part.storedLength = part.page.length;
     if (position !== 0) return part;
     part.copyPage();
-    this.#hasLongPage ||= part.page.bytes.length > KEPT_BYTES_MAX;
+    if (part.page.bytes.length > KEPT_BYTES_MAX) this.#longParts.add(part);
     return part;
   }
 

@@ -3,8 +3,7 @@
  * order, which is how Redis answers such a set.
  */
 
-import { compareBytes } from "../../../base/bytes/bytes.ts";
-import { exactInteger } from "../../../base/text/integer.ts";
+import { compareIntegers, exactInteger } from "../../../base/text/integer.ts";
 import type { CollectionParts } from "./collection.ts";
 import { NamedCollection } from "./named-collection.ts";
 import {
@@ -17,24 +16,15 @@ import {
 } from "./page.ts";
 import type { Root } from "./root.ts";
 
-const MINUS = 0x2d;
 /** Among more integers, halving is faster than the column of hashes. */
 const WALKED_COUNT_MAX = 96;
 /** So many of the longest integers fit one page. */
 const SORTED_COUNT_MAX = 1024;
 
-/** Compares the integer that `page` shows with bytes[start, end), by their texts. */
-const compareIntegers = (page: Page, bytes: Uint8Array, start: number, end: number): number => {
-  const sign = page.bytes[page.from] === MINUS ? -1 : 1;
-  if (sign < 0 !== (bytes[start] === MINUS)) return sign;
-  const length = end - start;
-  return (
-    sign *
-    (page.to - page.from - length || compareBytes(page.bytes, page.from, bytes, start, length))
-  );
-};
-
 export class MemberSet extends NamedCollection {
+  /** The index after the member of the last #search(). Only a guess for the next one. */
+  #next = 0;
+
   constructor(parts: CollectionParts) {
     super(parts, PageContent.SET);
   }
@@ -109,14 +99,21 @@ export class MemberSet extends NamedCollection {
     const { page } = this;
     let low = 0;
     let high = page.count;
-    // New members are mostly the largest.
-    for (let middle = high - 1; low < high; middle = (low + high) >>> 1) {
-      page.readString(page.bodyAt(middle));
-      const order = compareIntegers(page, bytes, start, end);
-      if (order === 0) return middle;
-      if (order < 0) low = middle + 1;
-      else high = middle;
+    // Members mostly come in ascending order. So the first probe follows the last search, and the second is its neighbour.
+    const guess = Math.min(this.#next, high - 1);
+    for (let probe = guess; low < high; ) {
+      const at = page.bodyAt(probe);
+      const order = compareIntegers(page.bytes, at + 1, at + page.bytes[at]!, bytes, start, end);
+      if (order === 0) {
+        this.#next = probe + 1;
+        return probe;
+      }
+      if (order < 0) low = probe + 1;
+      else high = probe;
+      const neighbour = order < 0 ? low : high - 1;
+      probe = probe === guess ? neighbour : (low + high) >>> 1;
     }
+    this.#next = low;
     return ~low;
   }
 
