@@ -74,6 +74,11 @@ const CAMPAIGNS = {
     about: "every command at its limits, on three nodes that must keep their primary",
     run: () => run("bun.mjs", ["test/commands/sweep/main.ts"]),
   },
+  soak: {
+    about:
+      "two hours of sessions, jobs, streams, search and a backup, with a fault every ten minutes",
+    run: () => run("bun.mjs", ["test/soak/main.ts"]),
+  },
   workers: {
     about: "Sidekiq, Celery and BullMQ through failovers",
     run: () => run("run-campaign.mjs", ["test/workers/main.ts"]),

@@ -189,7 +189,7 @@ const IMPORT = {
 const ENCODINGS = {
   "hash-max-listpack-entries": settable("data", integer(UNBOUNDED), {
     default: "512",
-    help: "Fields up to which OBJECT ENCODING calls a hash `listpack`. Like the next four, it changes what OBJECT and DUMP say, not how data is stored.",
+    help: "Fields up to which OBJECT ENCODING calls a hash `listpack`. Such a hash keeps its order, and has at most 8 KB. Those of other types change only what OBJECT and DUMP say.",
   }),
   "hash-max-listpack-value": settable("data", memory(UNBOUNDED), {
     default: "64",

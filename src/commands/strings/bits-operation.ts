@@ -4,7 +4,7 @@
  */
 import { BitLogic, combineBits, OPERAND_BYTES_MAX } from "../../base/bytes/word-loops.ts";
 import { SLAB_BYTES } from "../../base/memory/slab-pool.ts";
-import { counted } from "../../base/progress.ts";
+import { countWork } from "../../base/progress.ts";
 import { isWord, keysFit, SYNTAX_ERROR, selectKey } from "../../execution/arguments.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import { admitWork } from "../../execution/working-memory.ts";
@@ -172,10 +172,12 @@ function sourcesOf({ request }: CommandContext, operation: Operation): string[] 
       operation === "xor" ? times.get(name) === 1 : operation === "one" && times.has(name);
     times.set(name, isTwice ? 2 : 1);
   }
-  return [
-    ...counted(times).flatMap(([name, count]) => new Array<string>(count).fill(name)),
-    ...last,
-  ];
+  const names: string[] = [];
+  for (const [name, count] of times) {
+    countWork(1);
+    for (let left = count; left > 0; left--) names.push(name);
+  }
+  return names.concat(last);
 }
 
 /** Returns the offset from which the result has only zeros. `lengths` are in the order of sourcesOf(). */
@@ -193,8 +195,8 @@ function* foldAll(
   to: number,
 ): Steps<readonly Buffer[]> {
   const fold = new OperationFold(plan, plan.byteLength > SYNC_BYTES_MAX ? job : undefined);
-  for (const [index, name] of names.entries()) {
-    const key = Buffer.from(name, "latin1");
+  for (let index = 0; index < names.length; index++) {
+    const key = Buffer.from(names[index]!, "latin1");
     const range = { from: 0, to: Math.min(to, lengths[index]!) };
     yield* readString(job, key, range, (slice, at) => fold.take(slice, at));
   }
@@ -208,7 +210,10 @@ function* combined(
   longest: number,
 ): Steps<readonly Buffer[]> {
   const names = sourcesOf(context, operation);
-  const lengths = Array.from(counted(names), (name) => lengthsByKey.get(name)!);
+  const lengths = names.map((name) => {
+    countWork(1);
+    return lengthsByKey.get(name)!;
+  });
   const to = endOfBits(operation, lengths, longest);
   const others = isAgainstOthers(operation) ? lengths.slice(0, -1) : [];
   const othersBytes = others.reduce((sum, length) => sum + Math.min(length, to), 0);

@@ -228,13 +228,19 @@ function tableOf(
   const isLong = (aLength + 1) * (bLength + 1) > AT_ONCE_CELLS_MAX;
   if (isLong) admitWork(context, LcsTable.memoryBytes(aLength, bLength, wantsLength));
   const sources = [keyAt(context, 1), keyAt(context, 2)] as const;
-  function* steps(job: Job): Steps<LcsTable> {
-    const a = yield* wholeString(job, sources[0], aLength);
-    const table = new LcsTable(a, yield* wholeString(job, sources[1], bLength), wantsLength);
-    for (table.fill(STEP_CELLS); !table.isFull; table.fill(STEP_CELLS)) yield;
-    return table;
-  }
+  const steps = (job: Job) =>
+    fillTable(
+      wholeString(job, sources[0], aLength),
+      wholeString(job, sources[1], bLength),
+      wantsLength,
+    );
   return jobSteps(context, { sources, size: isLong ? LONG_ELEMENTS : 0, steps });
+}
+
+function* fillTable(a: Steps<Buffer>, b: Steps<Buffer>, wantsLength: boolean): Steps<LcsTable> {
+  const table = new LcsTable(yield* a, yield* b, wantsLength);
+  for (table.fill(STEP_CELLS); !table.isFull; table.fill(STEP_CELLS)) yield;
+  return table;
 }
 
 function replySubsequence({ reply }: CommandContext, table: LcsTable): void {

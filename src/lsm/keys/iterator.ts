@@ -4,6 +4,8 @@
  *
  * The bytes that `current` points to are borrowed until the next call.
  */
+
+import type { BlockBuffers } from "./block-buffer.ts";
 import type { KeyQuery, RecordView } from "./order-key.ts";
 
 export interface KeySieve {
@@ -15,6 +17,7 @@ export interface KeySieve {
 export interface NameSearch {
   /** Some records of dropped keys still appear, at least one a block, so that each step is short. They may be old versions. */
   readonly sieve: KeySieve | undefined;
+  readonly buffers?: BlockBuffers;
 }
 
 export interface RecordIterator {

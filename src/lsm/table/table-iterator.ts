@@ -6,9 +6,9 @@
  * (compaction, verification); the reader's cached blocks serve SCAN.
  */
 import { assert } from "../../base/assert.ts";
-import { copyBytes } from "../../base/bytes/bytes.ts";
 import { CorruptionError } from "../../base/errors.ts";
-import type { KeySieve, RecordIterator } from "../keys/iterator.ts";
+import { BlockBuffer } from "../keys/block-buffer.ts";
+import type { KeySieve, NameSearch, RecordIterator } from "../keys/iterator.ts";
 import { hashOfPosition, type KeyQuery, RecordView, slotOfPosition } from "../keys/order-key.ts";
 import { lowerBound, openBlock, readRecord, recordCountAt, sift } from "./block.ts";
 import type { TableFile } from "./open-files.ts";
@@ -35,29 +35,6 @@ export class ColdBlockError extends ColdReadError {
   constructor(tableId: number, load: () => Promise<void>) {
     super(load);
     this.tableId = tableId;
-  }
-}
-
-/** Memory that holds one payload, at offset 0. Grows, never shrinks. */
-export class BlockBuffer {
-  bytes: Uint8Array;
-  words: Uint32Array;
-
-  constructor() {
-    const buffer = new ArrayBuffer(8 * 1024);
-    this.bytes = new Uint8Array(buffer);
-    this.words = new Uint32Array(buffer);
-  }
-
-  /** Copies from[start, end) here. */
-  set(from: Uint8Array, start: number, end: number): void {
-    const bytes = end - start;
-    if (bytes > this.bytes.length) {
-      const buffer = new ArrayBuffer((bytes * 2 + 7) & ~7);
-      this.bytes = new Uint8Array(buffer);
-      this.words = new Uint32Array(buffer);
-    }
-    copyBytes(from, start, end, this.bytes, 0);
   }
 }
 
@@ -121,14 +98,15 @@ export class TableIterator implements RecordIterator {
   readonly #source: BlockSource;
   readonly #index: BlockRange;
   readonly #sieve: KeySieve | undefined;
-  readonly #buffer = new BlockBuffer();
+  readonly #buffer: BlockBuffer;
   /** The block in the buffer; −1 when there is none. */
   #block = -1;
   #record = 0;
   #count = 0;
 
-  constructor(source: BlockSource, index: BlockRange, sieve?: KeySieve) {
-    this.#sieve = sieve;
+  constructor(source: BlockSource, index: BlockRange, names?: NameSearch) {
+    this.#sieve = names?.sieve;
+    this.#buffer = names?.buffers?.lend() ?? new BlockBuffer();
     this.#source = source;
     this.#index = index;
   }

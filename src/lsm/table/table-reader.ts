@@ -12,6 +12,7 @@ import { assert } from "../../base/assert.ts";
 import { Cached } from "../../base/disk/page-cache.ts";
 import { CorruptionError, DiskError } from "../../base/errors.ts";
 import { freeBuffer } from "../../base/memory/slab-pool.ts";
+import type { BlockBuffer } from "../keys/block-buffer.ts";
 import type { NameSearch } from "../keys/iterator.ts";
 import type { KeyQuery, RecordView } from "../keys/order-key.ts";
 import { LEVEL_COUNT } from "../manifest/version-edit.ts";
@@ -40,7 +41,6 @@ import {
 } from "./table-format.ts";
 import { TableIndex } from "./table-index.ts";
 import {
-  type BlockBuffer,
   type BlockSource,
   ColdBlockError,
   SequentialBlocks,
@@ -279,7 +279,7 @@ export class TableReader implements BlockSource, HeldTable {
       ? this
       : new SequentialBlocks(this.#file, index, options.readAheadBytes);
     const { names } = options;
-    return new TableIterator(source, (names && index.names) ?? index, names?.sieve);
+    return new TableIterator(source, (names && index.names) ?? index, names);
   }
 
   /** Reads and verifies the fingerprints; the caller holds them as long as it counts. */

@@ -15,6 +15,7 @@ import { isHashOfPart } from "../../base/record/part-groups.ts";
 import { RecordType } from "../../base/record/record.ts";
 import { isWellFormed } from "../../base/record/record-form.ts";
 import { hashInSpace, spaceOfSlot, storedSlotOf } from "../../base/slots/database.ts";
+import { BlockBuffer } from "../../lsm/keys/block-buffer.ts";
 import type { RecordIterator } from "../../lsm/keys/iterator.ts";
 import {
   compareRecords,
@@ -29,7 +30,6 @@ import {
 import { openBlock, readRecord, recordCountAt } from "../../lsm/table/block.ts";
 import { partFilterHash, type TableProperties } from "../../lsm/table/table-format.ts";
 import type { TableIndex } from "../../lsm/table/table-index.ts";
-import { BlockBuffer } from "../../lsm/table/table-iterator.ts";
 import { TableStatistics } from "../../lsm/table/table-statistics.ts";
 import { NameCheck } from "./check-names.ts";
 import { valueProblem } from "./check-value.ts";

@@ -24,6 +24,7 @@ import {
 import { endSlotOf, firstSlotOf, STORED_SLOT_COUNT } from "../../base/slots/database.ts";
 import { SLOT_COUNT, type SlotHash } from "../../base/slots/slot.ts";
 import type { Glob } from "../../base/text/glob.ts";
+import { BlockBuffers } from "../../lsm/keys/block-buffer.ts";
 import type { RecordIterator } from "../../lsm/keys/iterator.ts";
 import {
   emptyQuery,
@@ -176,6 +177,7 @@ export class KeyScan {
   readonly #parts: ScanParts;
   readonly #selection: { readonly space: number };
   readonly #query = emptyQuery();
+  readonly #buffers = new BlockBuffers();
   readonly #view = new RecordView();
   /** Number of table records that the current page has read. */
   #examined = 0;
@@ -382,7 +384,9 @@ export class KeyScan {
   }
 
   #tablesFrom(cursor: number): RecordIterator {
-    const names = this.#copies === undefined ? { sieve: this.#pattern } : undefined;
+    this.#buffers.reclaim();
+    const names =
+      this.#copies === undefined ? { sieve: this.#pattern, buffers: this.#buffers } : undefined;
     const iterator = this.#parts.lsm.iterator(this.#hasLeft, names);
     iterator.seek(cursor);
     return iterator;

@@ -171,6 +171,7 @@ export class UnitWork implements MemoryHolder {
 
   /** Takes over slabs. Those of prepared results are kept after the run, since the next run uses the results again. */
   own(slabs: readonly Buffer[], isPrepared: boolean): void {
+    if (slabs.length === 0) return;
     this.slabs.splice(isPrepared ? this.#keptSlabs : this.slabs.length, 0, ...slabs);
     if (isPrepared) this.#keptSlabs += slabs.length;
   }

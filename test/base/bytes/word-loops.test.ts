@@ -1,6 +1,7 @@
 /** Each loop equals a plain one, at any length and alignment, whatever the call before has left in the instance. */
 import { expect, test } from "bun:test";
 import { assemble } from "../../../scripts/assemble.ts";
+import vectorBinary from "../../../src/base/bytes/vector-loops-binary.json" with { type: "json" };
 import {
   BitLogic,
   combineBits,
@@ -61,8 +62,19 @@ function plainHash(bytes: Buffer, seed: number): bigint {
   return fold(times(fold(hash)));
 }
 
-test("the binary is that of word-loops.wat, as `npm run assemble` makes it", () => {
+test("the binaries are those that `npm run assemble` makes", () => {
   expect(binary).toBe(assemble("word-loops"));
+  expect(vectorBinary).toBe(assemble("vector-loops"));
+});
+
+test("the loops that have a vector form also pass on a processor without SIMD", () => {
+  const options = { env: { ...process.env, BUN_JSC_useWasmSIMD: "0" }, timeout: 60_000 };
+  const run = (...words: string[]) => Bun.spawnSync([process.execPath, ...words], options);
+  expect(
+    `${run("-p", `WebAssembly.validate(Buffer.from("${vectorBinary}", "base64"))`).stdout}`,
+  ).toContain("false");
+  const { exitCode, stderr } = run("test", import.meta.path, "-t", "combineBits|Sextets");
+  expect(exitCode, `${stderr}`).toBe(0);
 });
 
 test("countSetBits counts the ones", () => {

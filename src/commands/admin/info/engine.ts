@@ -132,7 +132,7 @@ function logFields({ clock, config, store }: ServerContext): InfoField[] {
   ];
 }
 
-export function dkvFields(server: ServerContext): InfoField[] {
+export function dkvFields(server: ServerContext, reading = server.memory.read()): InfoField[] {
   const { tables, unresolvedCount } = server.store.statistics;
   const { cache } = tables;
   const memory = memoryParts(server);
@@ -165,7 +165,7 @@ export function dkvFields(server: ServerContext): InfoField[] {
     ["spill_written_bytes", server.spill?.writtenBytes ?? 0],
     ["memory_waited_ms", Math.round(account.waits.totalMs)],
     ["memory_longest_wait_ms", Math.round(account.waits.longestMs)],
-    ["memory_heap", server.memory.read().heapUsedBytes],
+    ["memory_heap", reading.heapUsedBytes],
     ["block_cache_hits", cache.hits],
     ["block_cache_misses", cache.misses],
     ["block_cache_evictions", cache.evictions],

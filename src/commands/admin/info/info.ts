@@ -4,6 +4,7 @@
  */
 
 import { sleep } from "../../../base/clock.ts";
+import type { MemoryReading } from "../../../base/memory/process-memory.ts";
 import type { Audience } from "../../../cluster/endpoint.ts";
 import { audienceOf } from "../../../execution/cluster-context.ts";
 import type { CommandContext, Handlers, ServerContext } from "../../../execution/handler.ts";
@@ -27,7 +28,7 @@ interface Section {
   readonly isDefault: boolean;
   /** It repeats fields of other sections, so only its own name shows it. */
   readonly isExcerpt?: true;
-  fields(server: ServerContext, audience: Audience): InfoField[];
+  fields(server: ServerContext, audience: Audience, readMemory: () => MemoryReading): InfoField[];
 }
 
 const moduleFields = (): InfoField[] =>
@@ -39,7 +40,7 @@ const moduleFields = (): InfoField[] =>
 const SECTIONS: readonly Section[] = [
   { head: "Server", isDefault: true, fields: serverFields },
   { head: "Clients", isDefault: true, fields: clientFields },
-  { head: "Memory", isDefault: true, fields: memoryFields },
+  { head: "Memory", isDefault: true, fields: (server, _, read) => memoryFields(server, read()) },
   { head: "Persistence", isDefault: true, fields: persistenceFields },
   { head: "Stats", isDefault: true, fields: statisticsFields },
   { head: "Replication", isDefault: true, fields: replicationFields },
@@ -50,7 +51,7 @@ const SECTIONS: readonly Section[] = [
   { head: "Latencystats", isDefault: false, fields: latencyStatisticsFields },
   { head: "Cluster", isDefault: true, fields: clusterFields },
   { head: "Keyspace", isDefault: true, fields: keyspaceFields },
-  { head: "dkv", isDefault: true, fields: dkvFields },
+  { head: "dkv", isDefault: true, fields: (server, _, read) => dkvFields(server, read()) },
   { head: "Summary", isDefault: false, isExcerpt: true, fields: summaryFields },
 ];
 
@@ -90,8 +91,10 @@ function info(context: CommandContext): void {
   // Libraries send INFO without arguments on each new connection, which should not wait.
   if (words.size > 0 && sections.some(({ fields }) => fields === keyspaceFields)) catchUp(context);
   const audience = audienceOf(context.client, server.config);
+  let reading: MemoryReading | undefined;
+  const readMemory = () => (reading ??= server.memory.read());
   const texts = sections.map((section) =>
-    sectionText(section.head, section.fields(server, audience)),
+    sectionText(section.head, section.fields(server, audience, readMemory)),
   );
   reply.verbatim(texts.join("\r\n"));
 }

@@ -37,8 +37,7 @@ export function memoryParts({ store, clients }: ServerContext): MemoryParts {
   };
 }
 
-export function memoryFields(server: ServerContext): InfoField[] {
-  const reading = server.memory.read();
+export function memoryFields(server: ServerContext, reading = server.memory.read()): InfoField[] {
   const { startupBytes, peakBytes } = server.memory;
   const parts = memoryParts(server);
   const used = reading.allocatedBytes;

@@ -1,0 +1,45 @@
+/** Counts the work of commands whose data is only in tables. */
+import { expect, spyOn, test } from "bun:test";
+import { BlockBuffer } from "../../../src/lsm/keys/block-buffer.ts";
+import { Lsm } from "../../../src/lsm/lsm.ts";
+import { imageOf, StartingNode } from "../../migration/load/starting-node.ts";
+import { RawConnection } from "../../support/raw-connection.ts";
+import { askLast, times } from "../series/series-node.ts";
+
+async function coldNode(lines: string[]) {
+  const node = new StartingNode(imageOf({}), ["--appendfsync", "no"]);
+  await node.start();
+  const client = await RawConnection.open(node.port);
+  await askLast(
+    client,
+    ...lines,
+    ...times(200, () => `SET filler ${"x".repeat(30_000)}; DEL filler`),
+  );
+  return {
+    ask: (...more: string[]) => askLast(client, ...more),
+    async [Symbol.asyncDispose]() {
+      client.close();
+      await node.stop();
+    },
+  };
+}
+
+test.each([
+  ["SORT ids BY weight:*", times(20, (at) => `RPUSH ids ${at}; SET weight:${at} ${-at}`)],
+  ["HGET cart field:7", times(150, (at) => `HSET cart field:${at} ${"x".repeat(36)}`)],
+])("%s reads no table when it is repeated", async (line, data) => {
+  await using node = await coldNode(data);
+  using finds = spyOn(Lsm.prototype, "find");
+  const reply = await node.ask(line, line);
+  expect(finds).toHaveBeenCalled();
+  finds.mockClear();
+  expect(await node.ask(line)).toEqual(reply);
+  expect(finds).not.toHaveBeenCalled();
+});
+
+test("the pages of a scan share their buffers for blocks", async () => {
+  await using node = await coldNode(times(100, (at) => `SET key:${at} 1`));
+  using copies = spyOn(BlockBuffer.prototype, "set");
+  await node.ask(...times(100, () => "SCAN 0"));
+  expect(new Set(copies.mock.contexts).size).toBeWithin(1, 100);
+});
