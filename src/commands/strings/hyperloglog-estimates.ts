@@ -1,3 +1,8 @@
+/**
+ * The estimates of the HyperLogLogs that were counted last. Redis stores an estimate in its value, but PFCOUNT of dkv writes nothing.
+ *
+ * An entry holds only for a value with the same checksum of 64 bits. So no write or rollback has to remove it.
+ */
 import type { HyperLogLog } from "./hyperloglog-registers.ts";
 
 /** They take about 0.5 MB. */

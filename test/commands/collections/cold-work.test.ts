@@ -26,7 +26,10 @@ async function coldNode(lines: string[]) {
 
 test.each([
   ["SORT ids BY weight:*", times(20, (at) => `RPUSH ids ${at}; SET weight:${at} ${-at}`)],
-  ["HGET cart field:7", times(150, (at) => `HSET cart field:${at} ${"x".repeat(36)}`)],
+  [
+    "HGET cart field:7",
+    [`HSET cart ${times(150, (at) => `field:${at} ${"x".repeat(36)}`).join(" ")}`],
+  ],
 ])("%s reads no table when it is repeated", async (line, data) => {
   await using node = await coldNode(data);
   using finds = spyOn(Lsm.prototype, "find");

@@ -97,3 +97,11 @@ test("a union of many runs adds the scores of a member in the order of its input
   expect(await ask("ZUNIONSTORE", "sum", "3", "z0", "z1", "z2")).toBe(15_001);
   expect(Number(await ask("ZSCORE", "sum", "m"))).toBe(0.1 + 0.2 + 0.3);
 });
+
+test("one command writes and reads several long values", async () => {
+  const values = [2000, 5000, 20_000, 9000, 32_768, 32_769].map((bytes, at) =>
+    `${at}`.repeat(bytes),
+  );
+  await ask("HSET", "job", ...values.flatMap((value, at) => [`${at}`, value]));
+  expect(await ask("HMGET", "job", ...Object.keys(values))).toEqual(values);
+});

@@ -151,7 +151,7 @@ test("MemorySegment.usedChains has the chains with a record, also after a cut an
   const { memtable, first } = opened();
   const expectUsed = (): void => {
     const chains = [...first.chains.keys()];
-    expect(chains.filter((chain) => (first.usedChains[chain >> 5]! >> (chain & 31)) & 1)).toEqual(
+    expect(chains.filter((chain) => first.usedChains.has(chain))).toEqual(
       chains.filter((chain) => first.headOf(chain) !== 0),
     );
   };
