@@ -189,7 +189,7 @@ const IMPORT = {
 const ENCODINGS = {
   "hash-max-listpack-entries": settable("data", integer(UNBOUNDED), {
     default: "512",
-    help: "Fields up to which OBJECT ENCODING calls a hash `listpack`. Such a hash keeps its order, and has at most 8 KB. Those of other types change only what OBJECT and DUMP say.",
+    help: "Fields up to which OBJECT ENCODING calls a hash `listpack`. Such a hash keeps its order, and has at most 8 KB. The directives for other types do not change how data is stored.",
   }),
   "hash-max-listpack-value": settable("data", memory(UNBOUNDED), {
     default: "64",

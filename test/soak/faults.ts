@@ -5,7 +5,7 @@ import { untilServing } from "../support/zookeeper.ts";
 
 const OUTAGE_MS = 5000;
 
-async function makePrimary(node: ClusterProcess): Promise<void> {
+export async function makePrimary(node: ClusterProcess): Promise<void> {
   await until("a handover", async () => {
     if (`${await node.ask("ROLE")}`.startsWith("master")) return true;
     await node.ask("CLUSTER", "FAILOVER");

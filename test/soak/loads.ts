@@ -8,6 +8,8 @@ import type { Redis } from "ioredis";
 const SESSION_SECONDS = 300;
 /** An item is read back so many writes later: after any one fault, and long before it expires or is trimmed. */
 const LAG = 3000;
+/** A read may fail for so many seconds. */
+const ATTEMPTS_MAX = 20;
 const STREAM_LENGTH = 20_000;
 
 /** Acknowledged data is missing or wrong. */
@@ -17,6 +19,8 @@ export interface Load {
   readonly name: string;
   readonly perSecond: number;
   operate(turn: number): Promise<void>;
+  /** Checks the writes that are left. */
+  finish?(): Promise<void>;
 }
 
 const text = (bytes: number) => randomBytes(bytes / 2).toString("hex");
@@ -28,12 +32,24 @@ function readingBack(
   write: (turn: number) => Promise<() => Promise<boolean>>,
 ): Load {
   const checks: (() => Promise<boolean>)[] = [];
+  const checkOldest = async () => {
+    const check = checks.shift()!;
+    for (let attempt = 1; ; attempt++) {
+      const outcome = await check().catch((error: Error) => error);
+      if (outcome === true) return;
+      if (outcome === false || attempt === ATTEMPTS_MAX)
+        throw new Loss(`${name}: ${outcome || "a write is missing"}`);
+      await Bun.sleep(1000);
+    }
+  };
   return {
     name,
     perSecond,
     async operate(turn) {
-      if (checks.push(await write(turn)) > LAG && !(await checks.shift()!()))
-        throw new Loss(`${name}: a write before turn ${turn} is missing`);
+      if (checks.push(await write(turn)) > LAG) await checkOldest();
+    },
+    async finish() {
+      while (checks.length > 0) await checkOldest();
     },
   };
 }

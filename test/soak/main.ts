@@ -14,7 +14,7 @@ import { diskUsage, memorySample } from "../../bench/process-stats.ts";
 import { installLibraries } from "../../bench/programs/libraries.ts";
 import { ClusterProcess, DkvCluster, until } from "../support/dkv-cluster.ts";
 import { runTool } from "../support/tool.ts";
-import { FAULTS, recover } from "./faults.ts";
+import { FAULTS, makePrimary, recover } from "./faults.ts";
 import { cappedStream, jobs, type Load, Loss, ledger, search, sessions } from "./loads.ts";
 
 const PERIODS = 12;
@@ -40,7 +40,7 @@ function connect({ port }: ClusterProcess): Redis {
   return client.on("error", () => undefined);
 }
 
-async function drive({ name, perSecond, operate }: Load): Promise<void> {
+async function drive({ name, perSecond, operate, finish }: Load): Promise<void> {
   const startMs = performance.now();
   const turns = (durationMs / 1000) * perSecond;
   const errors = new Set<string>();
@@ -63,6 +63,7 @@ async function drive({ name, perSecond, operate }: Load): Promise<void> {
     if (inFlight < IN_FLIGHT_MAX) void run(turn, dueMs);
   }
   await until(`${name} has its replies`, async () => inFlight === 0);
+  await finish?.();
   console.log(
     `${name}: ${done} of ${turns} operations; errors: ${[...errors].join(" | ") || "none"}`,
   );
@@ -164,6 +165,8 @@ async function soak(): Promise<void> {
   ending.defer(() => restored.kill());
   await restore(cluster.nodes[0]!, repository, restored);
   for (const node of [...cluster.nodes, restored]) {
+    // A replica would forward the read.
+    if (node !== restored) await makePrimary(node);
     const lost = await bits.countLost(connect(node));
     if (lost > 0) findings.push(`${node.directory} lacks ${lost} bits of the ledger`);
   }

@@ -15,7 +15,7 @@
  *   1vvvvvxx            VAL    x + 1 registers of v + 1
  */
 
-import { copyFewBytes, wordAt } from "../../base/bytes/bytes.ts";
+import { wordAt } from "../../base/bytes/bytes.ts";
 import {
   histogramOf,
   murmurHash,
@@ -171,21 +171,20 @@ export class HyperLogLog {
     const size = writeRun(replacement, valueEnd, old, first + run - 1 - index);
     const grown = size - lengthAt(bytes, at);
     if (grown > 0 && bytes.length + grown > this.#sparseBytesMax) return "too large";
-    this.#resize(at, lengthAt(bytes, at), size);
-    copyFewBytes(replacement, 0, size, this.bytes, at);
+    this.#splice(at, lengthAt(bytes, at), size);
     this.#join(before);
     this.cached = undefined;
     return true;
   }
 
-  /** Replaces `oldSize` bytes at `at` with `size` bytes, which the caller writes. */
-  #resize(at: number, oldSize: number, size: number): void {
+  /** Replaces `oldSize` bytes at `at` with the first `size` bytes of `replacement`. */
+  #splice(at: number, oldSize: number, size: number): void {
     const { bytes } = this;
-    // A damaged value may end within an opcode.
-    const rest = Math.min(at + oldSize, bytes.length);
-    this.bytes = Buffer.allocUnsafe(at + size + bytes.length - rest);
+    this.bytes = Buffer.allocUnsafe(bytes.length + size - oldSize);
     bytes.copy(this.bytes, 0, 0, at);
-    bytes.copy(this.bytes, at + size, rest);
+    replacement.copy(this.bytes, at, 0, size);
+    // A damaged value may end within an opcode.
+    if (at + oldSize < bytes.length) bytes.copy(this.bytes, at + size, at + oldSize);
   }
 
   /** Joins neighbouring runs of one value. */
@@ -206,7 +205,7 @@ export class HyperLogLog {
         continue;
       }
       bytes[at + 1] = valueOpcode(valueIn(opcode), run);
-      this.#resize(at, 1, 0);
+      this.#splice(at, 1, 0);
     }
   }
 

@@ -44,3 +44,9 @@ test("RecentEstimates does not take the start of a long sparse value for that va
   expect(estimates.estimate(7, HyperLogLog.read(long, 0)!)).toBe(0n);
   expect(estimates.estimate(7, HyperLogLog.read(start, 0)!)).toBeUndefined();
 });
+
+test("a value that ends within an opcode gets the bytes that Redis gives it", () => {
+  const value = HyperLogLog.read(HyperLogLog.empty(0).bytes.subarray(0, 17), 3000)!;
+  expect(value.add(Buffer.from("a"), 0, 1)).toBe(true);
+  expect(value.bytes.toString("hex", 16)).toBe("71a6844d");
+});
