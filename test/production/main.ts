@@ -1,7 +1,7 @@
 /**
  * Runs the commands of docs/production.md with dist/dkv.deb on three machines (machines.ts). While a client writes, the
  * primary's machine is lost and replaced, the package is upgraded and purged, and all machines are killed and booted.
- * Every acknowledged write has to be on each node, and in the backup.
+ * Last, two machines are lost. Every acknowledged write has to be on each node, and in the backup.
  *
  *     --tls                 the page's commands for TLS
  *     --addresses           addresses in place of the names
@@ -153,6 +153,14 @@ async function followPage(folder: string, machines: Machines): Promise<void> {
     assert.deepEqual(new Set(load.acknowledged).difference(found), new Set());
   };
   for (const host of HOSTS) await expectAllWrites(`\${AT/db1,db2,db3/${host}}`);
+
+  for (const host of HOSTS.slice(1)) await machines.kill(host);
+  for (const host of HOSTS.slice(1)) {
+    machines.eraseDisk(host);
+    await machines.boot(host);
+  }
+  await run(blocksOf("Two machines")[0]!);
+  await expectAllWrites("$AT");
   await run(`dkv cli $AT SAVE
 dkv restore ${machines.backups}/main --key-file dkv-cluster/backup.key --dir restored
 unset DKV_CLI_AUTH
