@@ -1,5 +1,5 @@
 /**
- * An edit: the entry of a patch (patch.ts) for a string, a chunk of one, or a new expiry. Its cost follows the bytes that change,
+ * An edit: the entry of a patch (patch.ts) for a string, a chunk of one, a long page, or a new expiry. Its cost follows the bytes that change,
  * since it is applied within the value.
  *
  *     edit     EDIT, length, tail, range …

@@ -1,13 +1,13 @@
 /**
- * Writes a change of a string, or a new expiry of any key, as a PATCH record with one edit (base/record/byte-edit.ts). The writer
- * then applies that record as a replica does.
+ * Writes a change of a string or a long page, or a new expiry of any key, as a PATCH record with one edit (base/record/byte-edit.ts).
+ * The writer then applies that record as a replica does.
  *
  * A unit copies a record once at most, unless that outgrows its image. It saves the bytes that it overwrites in an image of an
  * earlier unit. Its own images need no undo.
  *
  * A method returns false if it declines, and the caller then writes the whole record. docs/internals/images.md lists the cases.
  *
- * Hot: allocates nothing.
+ * Hot: only replacePage() allocates.
  */
 
 import { assert } from "../../base/assert.ts";
@@ -55,6 +55,7 @@ interface EditedRecords extends PatchedRecords {
   readonly patches: Patches;
   readonly unit: OpenUnit;
   readonly unitBytes: number;
+  find(view: RecordView): boolean;
 }
 
 export class Edits {
@@ -114,6 +115,17 @@ export class Edits {
   replace(found: RecordView, value: Uint8Array): boolean {
     if (!this.#open(found, value.length) || this.#isBusy(value.length)) return false;
     return this.#edit.replace(this.#base, value) && this.#write(0, 0);
+  }
+
+  /** Gives the selected key's small collection a page that resembles its present one. Only a long unit gains by that. */
+  replacePage(page: Uint8Array, length: number, expiry: number): boolean {
+    const base = this.#base;
+    if (this.#records.unitBytes <= CHUNK_BYTES || !this.#records.find(base)) return false;
+    const isSameKind = base.type === RecordType.PACKED && base.bytes[base.valueStart] === page[0];
+    if (!isSameKind || base.expiry !== expiry) return false;
+    // A whole page changes in place also when its length changes.
+    if (!this.#open(base, length) || this.#isBusy(base.valueEnd - base.valueStart)) return false;
+    return this.#edit.replace(base, page.subarray(0, length)) && this.#write(0, 0);
   }
 
   /** Changes the expiry of the selected key; 0 removes it. */

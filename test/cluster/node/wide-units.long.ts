@@ -53,3 +53,21 @@ test("three nodes keep their writer and their memory through units at the limit"
   expect(await epochOf(writer)).toBe(epoch);
   for (const node of nodes) expect(peakBytes(node)).toBeLessThan(MAXMEMORY_BYTES);
 }, 120_000);
+
+test("a script changes more bytes of long listpack hashes than a unit may log", async () => {
+  const [writer, replica] = [cluster.writer, cluster.nodes[1]!];
+  const fields = Array.from({ length: 140 }, (_, at) => [`item${at}`, "x".repeat(36)]).flat();
+  const keys = Array.from({ length: 6500 }, (_, at) => `cart:${at + 1}`);
+  for (let at = 0; at < keys.length; at += 500)
+    await writer.pipeline(keys.slice(at, at + 500).map((key) => ["HSET", key, ...fields]));
+  const change = `for _, key in ipairs(KEYS) do
+    redis.call('HDEL', key, 'item0')
+    redis.call('HSET', key, 'item1', key)
+  end return 1`;
+  expect(await writer.ask("EVAL", change, `${keys.length}`, ...keys)).toBe(1);
+  const samples = keys.filter((_, at) => at % 50 === 0);
+  const reads = [["READONLY"], ...samples.map((key) => ["HGETALL", key])];
+  const expected = samples.map((key) => ["item1", key, ...fields.slice(4)]);
+  for (const node of [writer, replica])
+    expect((await node.pipeline(reads)).slice(1)).toEqual(expected);
+}, 120_000);

@@ -57,8 +57,10 @@ afterEach(() => {
   return store.close();
 });
 
+const select = () => store.select(KEY, 0, KEY.length);
+
 function find(): boolean {
-  store.select(KEY, 0, KEY.length);
+  select();
   return store.find();
 }
 
@@ -283,3 +285,58 @@ test.each([5000, 50_000])(
     expect(await read()).toBe("new");
   },
 );
+
+/** With `replacingExpiry`, replaces the key with a hash that has 120 more fields. */
+function setField(name: string, value: string, replacingExpiry?: number): void {
+  select();
+  const hash = store.collections.hash();
+  const names = replacingExpiry === undefined ? [name] : [...Array(120).keys(), name];
+  if (replacingExpiry !== undefined) hash.replace(replacingExpiry);
+  for (const each of names) {
+    hash.has(Buffer.from(`${each}`), 0, `${each}`.length);
+    hash.put(Buffer.from(value), 0, value.length);
+  }
+  hash.save();
+}
+
+/** Changes a hash of 5 KB that only a table has. Returns the bytes that this adds to a long unit. */
+async function changeLongPage(change: () => void): Promise<number> {
+  await inFrame(store, () => setField("last", "v".repeat(40), 0));
+  await flush();
+  await reopen();
+  let bytes = 0;
+  await inFrame(store, () => {
+    store.select(Buffer.from("long"), 0, 4);
+    store.strings.put(Buffer.alloc(CHUNK_BYTES), 0, CHUNK_BYTES, 0);
+    const before = store.unitBytes;
+    change();
+    bytes = store.unitBytes - before;
+  });
+  await reopen();
+  return bytes;
+}
+
+test("A long unit edits a long page, and a start repeats that", async () => {
+  expect(await changeLongPage(() => setField("7", "new"))).toBeLessThan(200);
+  await store.runUnit(() => {
+    select();
+    const hash = store.collections.hash();
+    hash.select(Buffer.from("7"), 0, 1);
+    expect(`${Buffer.from(hash.valueBytes.slice(hash.valueFrom, hash.valueTo))}`).toBe("new");
+  });
+});
+
+test("A long page that replaces a similar one has its own expiry", async () => {
+  await changeLongPage(() => setField("other", "v".repeat(40), 3e12));
+  await store.runUnit(() => {
+    select();
+    expect(store.findAny() && store.found.expiry).toBe(3e12);
+  });
+});
+
+test("A long unit may change one long page any number of times", async () => {
+  const bytes = await changeLongPage(() => {
+    for (let count = 0; count < 5000; count++) setField("7", "w".repeat(count % 9));
+  });
+  expect(bytes).toBeLessThan(6 * 5000);
+});

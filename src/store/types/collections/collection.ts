@@ -243,7 +243,8 @@ class KeyRecord {
       records.frame.stampOf(position) === this.#stamp &&
       patches.addPacked(position, expiry, page) !== NOT_PATCHED;
     if (isPatched) patches.end();
-    else records.appendPage(position, type, bytes, 0, length, expiry, true);
+    else if (length <= PACKED_BYTES_MAX || !records.edits.replacePage(bytes, length, expiry))
+      records.appendPage(position, type, bytes, 0, length, expiry, true);
   }
 
   /** As putPacked(), but adds to the patch that the caller has begun and will end. */
