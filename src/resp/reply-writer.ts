@@ -316,7 +316,9 @@ export class ReplyWriter {
 
   /** 64-bit integers beyond 2^53 (counters) come as bigint. */
   bigInteger(value: bigint): void {
-    this.#line(COLON, value.toString());
+    const number = Number(value);
+    if (Number.isSafeInteger(number)) this.integer(number);
+    else this.#line(COLON, value.toString());
   }
 
   bulk(bytes: Uint8Array, start: number, end: number): void {
