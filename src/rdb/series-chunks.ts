@@ -9,6 +9,8 @@
  *     a value   0: the one before.  1 0: its XOR with that, between the margins.  1 1: the same after new margins, which are
  *               given as leading zeros (5) and width − 1 (6)
  */
+
+import { trailingZeros } from "../base/memory/bit-set.ts";
 import { ensure } from "./byte-reader.ts";
 import { ModuleItem } from "./foreign-values.ts";
 import { tagged, unsigned, writeUnsigned } from "./module-values.ts";
@@ -69,8 +71,6 @@ class BitCursor {
     this.at += width;
   }
 }
-
-const trailingZeros = (word: number): number => 31 - Math.clz32(word & -word);
 
 /** The last sample of a compressed chunk, from which the next one follows. */
 class PackedChunk {

@@ -4,7 +4,8 @@
  * Hot: allocates nothing.
  */
 
-const lowestBit = (word: number): number => 31 - Math.clz32(word & ~(word - 1));
+/** Returns 32 for 0. */
+export const trailingZeros = (word: number): number => 32 - Math.clz32(~word & (word - 1));
 
 export class BitSet {
   readonly #words: Int32Array;
@@ -43,10 +44,10 @@ export class BitSet {
   firstIn(start: number, end: number): number {
     for (let at = start; at < end; ) {
       const bits = this.#words[at >> 5]! >> at;
-      if (bits !== 0) return Math.min(end, at + lowestBit(bits));
+      if (bits !== 0) return Math.min(end, at + trailingZeros(bits));
       const later = (this.#usedWords[at >> 10]! >> (at >> 5)) & ~1;
       // The shift repeats the sign bit, which can only lead to the next group.
-      at = later === 0 ? (at | 1023) + 1 : ((at >> 5) + lowestBit(later)) << 5;
+      at = later === 0 ? (at | 1023) + 1 : ((at >> 5) + trailingZeros(later)) << 5;
     }
     return end;
   }

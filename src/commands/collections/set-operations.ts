@@ -38,7 +38,6 @@ const combinationOf = (
     inputs,
     weights: inputs.map(() => 0),
     aggregate: NO_SCORE,
-    ignoresScores: true,
   };
 };
 

@@ -28,8 +28,9 @@ const FULL_COUNT = 10;
 type Fields = Record<string, number | StreamId | NameKey | undefined | (() => void)>;
 
 function replyFields(reply: ReplyWriter, fields: Fields): void {
-  reply.map(Object.keys(fields).length);
-  for (const name of Object.keys(fields)) {
+  const names = Object.keys(fields);
+  reply.map(names.length);
+  for (const name of names) {
     const value = fields[name];
     reply.bulkString(name);
     if (value === undefined) reply.nullBulk();

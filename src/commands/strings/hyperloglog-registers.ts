@@ -22,6 +22,7 @@ import {
   packSextets,
   raiseToSextets,
 } from "../../base/bytes/word-loops.ts";
+import { trailingZeros } from "../../base/memory/bit-set.ts";
 import { countBytes } from "../../base/progress.ts";
 import { INT64_MIN } from "../../base/text/integer.ts";
 
@@ -46,8 +47,6 @@ const SEED = 0xadc83b19 | 0;
 const ALPHA = 0.7213475204444817;
 
 const unpacked = new Uint8Array(REGISTER_COUNT);
-
-const trailingZeros = (word: number): number => 32 - Math.clz32(~word & (word - 1));
 
 /** Returns the least value that an element with this hash gives its register. */
 export const rankOfHash = (low: number, high: number): number => {

@@ -33,8 +33,6 @@ export class ElementQueue implements ElementSink {
   #blockIndex = -1;
   #block: Block | undefined = undefined;
   #at = 0;
-  /** Elements that have been added. */
-  count = 0;
   /** The memory that taking elements needs at once. */
   longestBlockBytes = 0;
   /** The element that has been taken last. */
@@ -61,7 +59,6 @@ export class ElementQueue implements ElementSink {
     const bytes = element.encode(block.bytes!, block.length) - block.length;
     block.length += bytes;
     this.#unflushedBytes += bytes;
-    this.count++;
   }
 
   *flush(): Steps {
