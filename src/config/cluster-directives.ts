@@ -88,7 +88,7 @@ export const CLUSTER = {
   "zookeeper-auth": fixed("cluster", credentials(), {
     default: "",
     isSecret: true,
-    help: "user:password for ZooKeeper's digest scheme. Documents are made so that only this user may read or change them; all nodes need the same. Empty: whoever reaches the ensemble may.",
+    help: "user:password for ZooKeeper's digest scheme. Only this user may read or change the cluster metadata; all nodes need the same. Empty: any process that reaches the ensemble may.",
   }),
   "zookeeper-tls": fixed("cluster", yesNo(), {
     default: "no",
@@ -117,7 +117,7 @@ export const CLUSTER = {
   }),
   "tls-cluster": fixed("cluster", choice("no", "optional", "yes"), {
     default: "no",
-    help: "TLS between nodes, with certificates on both sides; it needs a cluster-secret. `yes`: peer-port has TLS, and no link is in plaintext. `optional`: the step between, for a running cluster; TLS on tls-peer-port with the nodes that have it, in plaintext with the others. `yes` also makes MIGRATE use TLS.",
+    help: "TLS between nodes, with certificates on both sides; it needs a cluster-secret. `yes`: peer-port has TLS, and no link is in plaintext. `optional`: a step for a running cluster; see docs/tls.md. `yes` also makes MIGRATE use TLS.",
   }),
   "tls-replication": fixed("cluster", yesNo(), {
     default: "no",
@@ -133,19 +133,19 @@ export const CLUSTER = {
   }),
   "replication-factor": fixed("cluster", integer(COPIES), {
     default: "3",
-    help: "Copies of the data, the writer's included. 1: no replicas, so a lost disk is lost data.",
+    help: "Copies of the data, the primary's included. 1: no replicas, so a lost disk is lost data.",
   }),
   "write-quorum": fixed("cluster", integer(COPIES), {
     default: "2",
-    help: "Copies that must hold a write before it is answered, the writer's included; at most replication-factor. 1: a write that was answered can be lost with its writer.",
+    help: "Copies that must hold a write before it is acknowledged, the primary's included; at most replication-factor. 1: an acknowledged write can be lost with its primary.",
   }),
   "replica-priority": settable("cluster", integer({ min: 0, max: 2 ** 31 - 1 }), {
     default: "100",
-    help: "When a replica set needs a writer, the member with the lowest number comes first. 0: this node is the writer only while no other member can be, and hands over as soon as one can.",
+    help: "When a replica set needs a primary, the member with the lowest number comes first. 0: this node is the primary only while no other member can be, and hands over as soon as one can.",
   }),
   "cluster-replica-no-failover": settable("cluster", yesNo(), {
     default: "no",
-    help: "`yes`: the same as replica-priority 0, except that CLUSTER FAILOVER makes this node the writer, and it then stays so.",
+    help: "`yes`: the same as replica-priority 0, except that CLUSTER FAILOVER makes this node the primary, and it then stays so.",
   }),
   "cluster-initial-sets": fixed("cluster", integer({ min: 1, max: SETS_MAX }), {
     default: "1",
@@ -173,31 +173,31 @@ export const CLUSTER = {
   }),
   "cluster-write-in-doubt": settable("cluster", choice("auto", "error", "close"), {
     default: "auto",
-    help: "What a client gets for a write whose outcome is not known, as when its writer fails. `error`: the reply UNKNOWN. `close`: its connection ends after the earlier replies, as it would with Redis; a library that sends the command again may then write twice. `auto`: `close` in a plain cluster, `error` in a sharded one.",
+    help: "What a client gets for a write whose outcome is not known, as when its primary fails. `error`: the reply UNKNOWN. `close`: its connection ends after the earlier replies, as it would with Redis; a library that sends the command again may then write twice. `auto`: `close` in a plain cluster, `error` in a sharded one.",
   }),
   "cluster-redirect": settable("cluster", choice("auto", "moved", "forward"), {
     default: "auto",
-    help: "What happens to a command whose slot another node owns. `forward`: that node executes it, and this one relays the reply. `moved`: the client is told to go there. `auto`: clients that named their library (HELLO 3, CLIENT SETINFO LIB-NAME) are forwarded, others get MOVED once per slot and address and are then forwarded for a second; a library name with crc32 in it always gets MOVED. With cluster-slot-hash crc16, so does a client that has read the map of slots.",
+    help: "What happens to a command whose slot another node owns. `forward`: that node executes it, and this one relays the reply. `moved`: the client is told to go there. `auto`: it depends on the client; see docs/clients.md.",
   }),
   "cluster-lease": fixed("cluster", integer({ min: 50, max: 60_000 }), {
     default: "500",
-    help: "Milliseconds for which replicas let their writer serve reads without asking them. A failover waits at least so long.",
+    help: "Milliseconds for which replicas let their primary serve reads without asking them. A failover waits at least so long.",
   }),
   "cluster-writer-timeout": fixed("cluster", integer({ min: 200, max: 60_000 }), {
     default: "700",
-    help: "Milliseconds of silence after which replicas replace their writer, as down-after-milliseconds of Sentinel. A writer whose process has ended is replaced without that wait. Raise it on all nodes if busy machines or a slow network cause failovers.",
+    help: "Milliseconds of silence after which replicas replace their primary, as down-after-milliseconds of Sentinel. A primary whose process has ended is replaced without that wait. Raise it on all nodes if busy machines or a slow network cause failovers.",
   }),
   "read-mode": settable("cluster", choice("lease", "quorum"), {
     default: "lease",
-    help: "How a writer makes sure that its reads are the newest. `lease`: replicas have promised it for a while. `quorum`: it asks them each time, so that not even a clock that runs wrong makes a read stale.",
+    help: "How a primary makes sure that its reads are the newest. `lease`: replicas have promised it for a while. `quorum`: it asks them each time, so that not even a clock that runs wrong makes a read stale.",
   }),
   "replica-reads": settable("cluster", choice("confirmed", "stale"), {
     default: "confirmed",
-    help: "How a replica answers READONLY connections. `confirmed`: after it has applied all that its writer has committed, so no read goes back in time. `stale`: at once, with data that may be some milliseconds old. CLIENT READS chooses for one connection.",
+    help: "How a replica answers READONLY connections. `confirmed`: after it has applied all that its primary has committed, so no read goes back in time. `stale`: at once, with data that may be some milliseconds old. CLIENT READS chooses for one connection.",
   }),
   "replica-serve-stale-data": settable("cluster", yesNo(), {
     default: "no",
-    help: "Whether a replica that does not hear its writer answers READONLY connections, with old data. `no`: it forwards their reads to the next writer, as soon as there is one. Client libraries repeat commands at such connections when a writer fails. An explicit `replica-reads confirmed` overrides `yes`.",
+    help: "Whether a replica that does not hear its primary answers READONLY connections, with old data. `no`: it forwards their reads to the next primary, as soon as there is one. Client libraries repeat commands at such connections when a primary fails. An explicit `replica-reads confirmed` overrides `yes`.",
   }),
   "cluster-quorum-timeout": settable("cluster", integer({ min: 100, max: 600_000 }), {
     default: "5000",
@@ -205,7 +205,7 @@ export const CLUSTER = {
   }),
   "cluster-checkpoint-rate": settable("cluster", memory({ min: 0, max: 2 ** 40 }), {
     default: "64mb",
-    help: "Bytes a second at which a writer sends its tables to a node that is empty, or too far behind for the log that is kept; 0 = as fast as it goes, and at least 256 KiB. One node gets them at a time.",
+    help: "Bytes a second at which a primary sends its SSTables to a node that is empty, or too far behind for the log that is kept; 0 = as fast as it goes, and at least 256 KiB. One node gets them at a time.",
   }),
   "cluster-auto-rebalance": settable("cluster", yesNo(), {
     default: "no",
@@ -213,11 +213,11 @@ export const CLUSTER = {
   }),
   "cluster-move-rate": settable("cluster", memory({ min: 0, max: 2 ** 40 }), {
     default: "64mb",
-    help: "Bytes a second at which a writer sends keys of slots that move to another replica set; 0 = as fast as it goes.",
+    help: "Bytes a second at which a primary sends keys of slots that move to another replica set; 0 = as fast as it goes.",
   }),
   "cluster-move-receive-rate": settable("cluster", memory({ min: 0, max: 2 ** 40 }), {
     default: "0",
-    help: "Bytes a second that a writer takes from all moves of slots to its replica set together, in equal shares; 0 = as fast as it goes.",
+    help: "Bytes a second that a primary takes from all moves of slots to its replica set together, in equal shares; 0 = as fast as it goes.",
   }),
   "cluster-zookeeper-session-timeout": fixed("cluster", integer({ min: 1000, max: 600_000 }), {
     default: "10000",
@@ -226,7 +226,7 @@ export const CLUSTER = {
   "cluster-secret": fixed("cluster", secret(), {
     default: "",
     isSecret: true,
-    help: `Shared by all nodes, which prove to each other that they know it; at least ${SECRET_CHARACTERS_MIN} characters. Empty: whoever reaches the peer port is taken for a node.`,
+    help: `Shared by all nodes, which prove to each other that they know it; at least ${SECRET_CHARACTERS_MIN} characters. Empty: any process that reaches the peer port is taken for a node.`,
   }),
   "cluster-secret-file": fixed("cluster", text("path"), {
     default: "",
@@ -274,11 +274,11 @@ export const CLUSTER = {
   }),
   "sentinel-port": fixed("cluster", integer(PORT), {
     default: "0",
-    help: "TCP port on which this node answers as Redis Sentinel does, and names the writer of a plain cluster; usually 26379. 0: none.",
+    help: "TCP port on which this node answers as Redis Sentinel does, and names the primary of a plain cluster; usually 26379. 0: none.",
   }),
   "sentinel-master-name": fixed("cluster", masterName(), {
     default: "mymaster",
-    help: "Name by which clients ask the Sentinel port for the writer; all nodes need the same.",
+    help: "Name by which clients ask the Sentinel port for the primary; all nodes need the same.",
   }),
   "sentinel-password": fixed("cluster", text(), {
     default: "",

@@ -119,7 +119,7 @@ export function configurationPage(): string {
 <!-- Generated from src/config/directives.ts by \`npm run docs\`. -->
 
 Directives come from a file in redis.conf's syntax (first argument; \`-\` for standard input), from the environment
-and from the command line, in this order; the last value counts. The \`writer\` of a replica set is its primary.
+and from the command line, in this order; the last value counts.
 
     npm start -- /etc/dkv.conf --port 7000 --bind 127.0.0.1 ::1
     DKV_PORT=7000 DKV_REQUIREPASS_FILE=/run/secrets/password npm start
@@ -160,7 +160,7 @@ Refused, because ignoring them would be dangerous, are other values than the def
 
 ${unsupported.join("\n")}
   The four that come with Redis 8 (\`redisbloom.so\`, \`redisearch.so\`, \`rejson.so\`, \`redistimeseries.so\`) and their directives are
-  accepted without effect, except \`search-default-scorer\` and those of [time series](#time-series): JSON, search, time series and Bloom filters are built in, and their other commands are unknown.
+  accepted without effect, except \`search-default-scorer\` and those of [time series](#time-series).
 `;
 }
 

@@ -229,7 +229,7 @@ describe.skipIf(!HAS_CHROMIUM)("the page of actions", () => {
       await shows(own, "A plain cluster has one replica set and moves no slots.");
       await own.getByTitle("Plan a handover").first().click();
       await press(own, "Hand over to");
-      await shows(own, "has taken over as the writer");
+      await shows(own, "has taken over as the primary");
       await plain.says("is the writer now");
       await look(own, "plain");
       await own.close();

@@ -73,7 +73,7 @@ describe.skipIf(!HAS_CHROMIUM)("the demo in a browser", () => {
     await screenshot(page, "demo-before");
     await press("Start the load");
     await untilState(calls, "it writes", ({ load }) => (load?.answered ?? 0) > 500);
-    await press("Kill the writer");
+    await press("Kill the primary");
     await page.getByText("No answered write was lost.").waitFor();
     await playground.says(/slots 0-511: \d+ is the writer now/);
     const successor = /slots 0-511: (\d+) is the writer now/.exec(playground.output)![1];

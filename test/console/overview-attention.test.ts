@@ -95,7 +95,7 @@ describe("concernsOf", () => {
 
   test("a silent writer is urgent, though the topology still names it", () => {
     expect(said(cluster({ a0: { health: "silent", ...AWAY } }))).toEqual([
-      "bad: Set A has no writer that answers.",
+      "bad: Set A has no primary that answers.",
       "warn: Node a0 does not answer.",
     ]);
   });
@@ -107,12 +107,12 @@ describe("concernsOf", () => {
       "bad: This node reaches no other node.",
       "warn: Nodes a0, a2, b0 and 2 more do not answer.",
     ]);
-    expect(said(cluster(others))[0]).toBe("bad: Sets A and B have no writer that answers.");
+    expect(said(cluster(others))[0]).toBe("bad: Sets A and B have no primary that answers.");
   });
 
   test("a writer that says it is none does not count", () => {
     expect(said(cluster({ a0: having({ writes: "not-writer" }) }))).toEqual([
-      "bad: Set A has no writer that answers.",
+      "bad: Set A has no primary that answers.",
     ]);
   });
 
@@ -218,7 +218,7 @@ describe("concernsOf", () => {
 
   test("a replica's lag counts above 1,000 frames, and a cache near its limit is normal", () => {
     expect(said(cluster({ a1: { lagFrames: 1001 }, a2: { lagFrames: 1000 } }))).toEqual([
-      "warn: Node a1 lags behind its writer: 1,001 frames.",
+      "warn: Node a1 lags behind its primary: 1,001 frames.",
     ]);
     expect(
       said(cluster({ a0: having({ dataBytes: 85, dataLimitBytes: 100, canEvict: true }) })),

@@ -62,7 +62,7 @@ async function showsAll(page: Page, nodeCount: number, port: number): Promise<vo
 async function showsFailoverBetweenRounds(page: Page, writerPort: number): Promise<void> {
   await attention(page).getByText("figures every 16 s").waitFor();
   await page.getByRole("button", { name: "Start the load" }).click();
-  await page.getByRole("button", { name: "Kill the writer" }).click();
+  await page.getByRole("button", { name: "Kill the primary" }).click();
   await events(page)
     .getByText(new RegExp(`took over set \\w+ from 127.0.0.1:${writerPort}`))
     .first()

@@ -66,7 +66,7 @@ describe("ClusterHistory", () => {
     const history = historyOf([{}, { a: { ...a, phase: "RECOVERING" } }, { a }, { a }]);
     history.explain("1", "handover", 0);
     history.explain("2", "handover", 3 * MINUTE_MS);
-    expect(told(history)).toEqual(["New writer: h:2 took over set A from h:1."]);
+    expect(told(history)).toEqual(["New primary: h:2 took over set A from h:1."]);
     history.explain("2", "failover", 0);
     expect(told(history)).toEqual(["Failover: h:2 took over set A from h:1."]);
   });

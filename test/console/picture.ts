@@ -18,7 +18,7 @@ async function photograph(page: Page): Promise<Buffer> {
   await press("Start the load");
   // The charts get some history.
   await page.waitForTimeout(45_000);
-  await press("Kill the writer");
+  await press("Kill the primary");
   const verdict = page.getByText("No answered write was lost.");
   await verdict.waitFor();
   await press(/^Start \d+ again/);

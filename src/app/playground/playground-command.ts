@@ -343,12 +343,12 @@ function parse(
     )
     .option(
       "--sets <count>",
-      `replica sets, a writer each (default: ${DEFAULTS.sets}; a plain cluster has 1)`,
+      `replica sets, a primary each (default: ${DEFAULTS.sets}; a plain cluster has 1)`,
       wholeNumber(1, NODES_MAX),
     )
     .option(
       "--nodes <count>",
-      "nodes of a set, the writer included",
+      "nodes of a set, the primary included",
       wholeNumber(1, NODES_MAX),
       DEFAULTS.nodesPerSet,
     )

@@ -143,7 +143,7 @@ function addActions(cluster: Command, environment: ToolEnvironment, keep: Keep):
   const { command, stdout } = environment;
   const failover = addConnectionOptions(cluster.command("failover"))
     .description(
-      "Makes a replica the writer of its set, without losing a write or an error for clients.",
+      "Makes a replica the primary of its set, without losing a write or an error for clients.",
     )
     .argument("<node>", "the replica: its address, or the beginning of its id")
     .option(
@@ -161,7 +161,7 @@ function addActions(cluster: Command, environment: ToolEnvironment, keep: Keep):
     keep(EXIT_OK);
   });
   const stopping = addConnectionOptions(cluster.command("stop"))
-    .description("Ends a node in an orderly way: a writer hands its role over first.")
+    .description("Ends a node in an orderly way: a primary hands its role over first.")
     .argument("<node>", "its address, or the beginning of its id")
     .addHelpText(
       "after",

@@ -75,7 +75,7 @@ export function addRecoverCommand(
       `
 Start the empty ensemble and all nodes first. One node's address, or --zookeeper alone, finds the others.
 The plan is printed first. On a terminal you are asked whether to go on; elsewhere, and with --json, it needs --yes.
-Writers that still serve then pause for a few seconds. After an interruption, run the same command again.
+Primaries that still serve then pause for a few seconds. After an interruption, run the same command again.
 Nothing is written where an answered write or a slot's owner is in doubt, or where ZooKeeper has a cluster.
 Exit status: 0 the cluster serves (planned, with --dry-run; written, with --no-wait), 1 refused, or the cluster does not
 serve yet, 2 nothing was done: no answer, wrong arguments, not agreed.

@@ -28,13 +28,13 @@ function Handovers({ sets, onRequest }: SectionProps) {
   return (
     <Card class="stack" title="Hand over">
       <p class="muted">
-        Makes a replica the writer of its set, as before work on the writer's machine.
+        Makes a replica the primary of its set, as before work on the primary's machine.
       </p>
-      <Table label="Writers and replicas" class="actions-table">
+      <Table label="Primaries and replicas" class="actions-table">
         <thead>
           <tr>
             <th>Set</th>
-            <th>Writer</th>
+            <th>Primary</th>
             <th>Hand over to</th>
           </tr>
         </thead>

@@ -36,7 +36,7 @@ function HandoverSteps({ plan: { set, successor, lag } }: { readonly plan: Hando
         <dt>Clients</dt>
         <dd>
           No write is lost. Writes to set {shortId(set.id)} wait for a moment, usually some tens of
-          milliseconds. The old writer continues as a replica.
+          milliseconds. The old primary continues as a replica.
         </dd>
       </dl>
       {successor.health !== "online" && (

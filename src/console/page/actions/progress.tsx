@@ -55,7 +55,7 @@ export function HandoverProgress({ cluster, followed }: ProgressProps<FollowedHa
   const [tone, text] = (
     {
       running: ["neutral", `${address} is taking over…`],
-      done: ["ok", `${address} has taken over as the writer of its set.`],
+      done: ["ok", `${address} has taken over as the primary of its set.`],
       incomplete: [
         "warn",
         `${address} has not taken over. It may still do so; a replica that lags far behind does not.`,

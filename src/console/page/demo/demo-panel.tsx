@@ -57,11 +57,11 @@ function Steps({ state: { bounds, sets, stoppedPorts, load }, act }: StepsProps)
           disabled={!isRunning || set === undefined || set.obstacle !== undefined}
           onClick={() => act("demo-kill", { setId: set!.id })}
         >
-          Kill the writer
+          Kill the primary
         </Button>
         {sets.length > 1 && (
           <select
-            aria-label="Writer to kill"
+            aria-label="Primary to kill"
             value={set!.id}
             onChange={(event) => choose(event.currentTarget.value)}
           >
@@ -90,14 +90,14 @@ function Explanation() {
       <summary>How close is this to kill -9?</summary>
       <p>
         All nodes of the playground share one process, so no process is killed. In one instant the
-        writer's timers stop, its files take no more writes, and its connections close. It sends no
+        primary's timers stop, its files take no more writes, and its connections close. It sends no
         last reply, syncs nothing and says no goodbye to the coordinator. As after kill -9, bytes
         that it had written stay in its files; this is not a loss of power.
       </p>
       <p>
         The clients are connected to a replica, which forwards each write. The count reads every
-        answered key <code>demo:N</code> from the writers and compares its value. Delete one, count
-        again, and it shows as lost. <code>npm run cluster</code> has real processes to kill.
+        answered key <code>demo:N</code> from the primaries and compares its value. Delete one,
+        count again, and it shows as lost. <code>npm run cluster</code> has real processes to kill.
       </p>
     </details>
   );
@@ -128,7 +128,7 @@ export function DemoPanel({ colours }: { readonly colours: SetColours }) {
   );
   const problem = refusal ?? error;
   return (
-    <Card class="demo stack" title="Kill a writer, and count what is lost" actions={status}>
+    <Card class="demo stack" title="Kill a primary, and count what is lost" actions={status}>
       {state !== undefined && <Steps state={state} act={act} />}
       {problem !== undefined && <Notice tone="bad">{problem}</Notice>}
       {load !== undefined && (

@@ -4,10 +4,10 @@ import { countOf, countText, durationText, microsText } from "../ui/figures.ts";
 import { Button, Notice, type Tone } from "../ui/parts.tsx";
 
 function failoverText({ failovers, isRunning }: DemoLoadState): string {
-  if (failovers.length === 0) return "No writer has been killed in this load.";
+  if (failovers.length === 0) return "No primary has been killed in this load.";
   const { killedPort, successorPort, pauseMs } = failovers.at(-1)!;
   const killed = `${killedPort} was killed`;
-  if (successorPort === undefined) return `${killed}. Its set has no new writer yet.`;
+  if (successorPort === undefined) return `${killed}. Its set has no new primary yet.`;
   const taken = `${killed}, and ${successorPort} took over.`;
   if (pauseMs !== undefined)
     return `${taken} The set's writes paused for ${microsText(Math.round(pauseMs) * 1000)}.`;
@@ -23,7 +23,7 @@ function verdictOf(load: DemoLoadState, count: DemoCount | undefined): [Tone, st
   if (count === undefined) {
     if (load.isCounting) return ["neutral", "Reading every answered write back…"];
     if (load.failovers.length > 0) return ["warn", "The set is failing over…"];
-    return ["neutral", "Now kill a writer."];
+    return ["neutral", "Now kill a primary."];
   }
   if (count.lost > 0) return ["bad", `${countOf(count.lost, "answered write")} lost.`];
   if (count.unread > 0) return ["warn", "The count is not complete."];

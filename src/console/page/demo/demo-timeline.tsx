@@ -62,7 +62,7 @@ export function DemoTimeline({ load, sets, colours }: TimelineProps) {
         <div key={id} class="demo-row">
           <p class="muted">
             <span>
-              set <span class="mono">{shortId(id)}</span> · writer {writerPort ?? "none"}
+              set <span class="mono">{shortId(id)}</span> · primary {writerPort ?? "none"}
             </span>
             {load.isRunning && (
               <span>{countText(steps.slice(-stepsPerSecond).reduce((a, b) => a + b, 0))}/s</span>

@@ -81,7 +81,7 @@ function healingDetail({ writer, nodes }: SetState): string | undefined {
 const SET_RULES: readonly Rule<SetState>[] = [
   {
     tone: "bad",
-    says: ["has no writer that answers", "have no writer that answers"],
+    says: ["has no primary that answers", "have no primary that answers"],
     advice:
       "A replica takes over within seconds if most members run. Otherwise start the missing nodes, or follow docs/recovery.md.",
     finds: (set) => !isServed(set),
@@ -179,13 +179,13 @@ const NODE_RULES: readonly Rule<OverviewNode>[] = [
   },
   {
     tone: "warn",
-    says: ["is cut off from its writer", "are cut off from their writers"],
+    says: ["is cut off from its primary", "are cut off from their primaries"],
     advice: "Check the network between the peer ports.",
     finds: ({ health, isUnheard }) => health === "up" && isUnheard,
   },
   {
     tone: "warn",
-    says: ["lags behind its writer", "lag behind their writers"],
+    says: ["lags behind its primary", "lag behind their primaries"],
     advice: "If the lag keeps growing, check the disk and the network there.",
     finds: ({ health, role, lagFrames = 0 }) =>
       health === "up" &&
@@ -220,7 +220,7 @@ const FIGURE_RULES: readonly Rule<NodeFigures>[] = [
   {
     tone: "bad",
     says: ["has corrupt data", "have corrupt data"],
-    advice: "A replica takes a copy from a sound writer. If there is none, restore a backup.",
+    advice: "A replica takes a copy from a sound primary. If there is none, restore a backup.",
     finds: (it) => it.diskHealth === "corrupt",
   },
   {
@@ -256,7 +256,7 @@ const FIGURE_RULES: readonly Rule<NodeFigures>[] = [
   {
     tone: "warn",
     says: ["has no session with ZooKeeper", "have no session with ZooKeeper"],
-    advice: "Writers continue, but none is replaced meanwhile. Check ZooKeeper and the network.",
+    advice: "Primaries continue, but none is replaced meanwhile. Check ZooKeeper and the network.",
     finds: ({ coordination }, overview) =>
       overview.coordination !== "lost" && coordination !== "" && coordination !== "connected",
   },
@@ -281,7 +281,7 @@ const FIGURE_RULES: readonly Rule<NodeFigures>[] = [
   {
     tone: "warn",
     says: ["drops published messages", "drop published messages"],
-    advice: "Look for a slow node, or a writer without its quorum.",
+    advice: "Look for a slow node, or a primary without its quorum.",
     finds: ({ isDroppingMessages }) => isDroppingMessages,
   },
   {

@@ -30,10 +30,10 @@ function writerText(change: Extract<ClusterChange, { kind: "writer" }>): EventTe
   const { cause, address, formerAddress, setId } = change;
   const text =
     address === formerAddress
-      ? `${address} became the writer of set ${shortId(setId)} again.`
+      ? `${address} became the primary of set ${shortId(setId)} again.`
       : `${address} took over set ${shortId(setId)} from ${formerAddress}.`;
   if (cause === "handover") return { label: "Handover", tone: "neutral", text };
-  return { label: cause === "failover" ? "Failover" : "New writer", tone: "warn", text };
+  return { label: cause === "failover" ? "Failover" : "New primary", tone: "warn", text };
 }
 
 export function eventText(change: ClusterChange): EventText {

@@ -110,7 +110,7 @@ function GroupHead({
       <span class="muted" title={`Slots ${slotsText(set.slots) || "none"}; epoch ${set.epoch}`}>
         {slots}
       </span>
-      {!isStale && !isServed(stateOf(overview, set)) && <Badge tone="bad">no writer</Badge>}
+      {!isStale && !isServed(stateOf(overview, set)) && <Badge tone="bad">no primary</Badge>}
       {set.isDraining && <Badge tone="warn">draining</Badge>}
       {!isStale && set.risk && <Badge tone="warn">at risk</Badge>}
     </span>
