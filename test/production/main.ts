@@ -1,7 +1,8 @@
 /**
  * Runs the commands of docs/production.md with dist/dkv.deb on three machines (machines.ts). While a client writes, the
  * primary's machine is lost and replaced, the package is upgraded and purged, and all machines are killed and booted.
- * Last, two machines are lost. Every acknowledged write has to be on each node, and in the backup.
+ * Then a FLUSHALL is undone, password and certificate change, and two machines are lost.
+ * Every acknowledged write has to be on each node, and in the backup.
  *
  *     --tls                 the page's commands for TLS
  *     --addresses           addresses in place of the names
@@ -154,6 +155,14 @@ async function followPage(folder: string, machines: Machines): Promise<void> {
   };
   for (const host of HOSTS) await expectAllWrites(`\${AT/db1,db2,db3/${host}}`);
 
+  await run("dkv cli $AT FLUSHALL && dkv cli $AT SET order:1 sent");
+  await run(blocksOf("Undo")[0]!);
+  await run(blocksOf("Change the password")[0]!);
+  assert.equal(await run("dkv cli $AT GET order:1"), "sent");
+  if (flags.tls) {
+    await run(blocksOf("Certificates")[0]!.replace("DNS:db1", flags.addresses ? "IP:db1" : "$&"));
+    await run("until dkv cli $AT --sni db.example PING; do sleep 2; done");
+  }
   for (const host of HOSTS.slice(1)) await machines.kill(host);
   for (const host of HOSTS.slice(1)) {
     machines.eraseDisk(host);
