@@ -2,7 +2,9 @@
  * Lets level 0 grow deep while the tables are written much more than they are read. One deep merge rewrites the base level once,
  * where flat ones would rewrite it five times. In exchange each lookup asks more filters, and old values keep their space longer.
  *
- *     credit += flushed bytes − LOOKUP_BYTES × lookups        a burst lasts while the credit is high and the disk has room
+ *     credit += flushed bytes − LOOKUP_BYTES × lookups − RATE_MIN × seconds
+ *
+ * A burst lasts while the credit is high and the disk has room.
  *
  * New keys leave no old values. For them level 0 grows with the levels below it, so that the merges for each byte stay the same.
  */
@@ -22,6 +24,8 @@ export const ITERATOR_LOOKUPS = 1000;
 const CREDIT_MIN = 1 / 16;
 const BASE_LEVEL = 3;
 const ROOM_MIN = 6;
+/** Share of `burstBytes` a second. The merges for slower writes cost little, and old values would stay for hours. */
+const RATE_MIN = 1 / 512;
 const DEPTH_MAX = 64;
 /** With them, all filters of a deep level 0 together err about as often as those of a flat one. */
 const MORE_FILTER_BITS = 6;
@@ -107,7 +111,7 @@ export class WriteBurst {
     const { burstBytes } = this.#tuning;
     const leastBytes = CREDIT_MIN * burstBytes;
     const mostBytes = roomBytes < ROOM_MIN * burstBytes ? 0 : 2 * leastBytes;
-    const creditBytes = this.#creditBytes - LOOKUP_BYTES * this.lookupCount;
+    const creditBytes = this.#creditBytes - LOOKUP_BYTES * this.lookupCount - RATE_MIN * burstBytes;
     this.#creditBytes = Math.max(0, Math.min(mostBytes, creditBytes));
     this.lookupCount = 0;
     const isBurst = this.#creditBytes > leastBytes;

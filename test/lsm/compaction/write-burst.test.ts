@@ -16,10 +16,11 @@ function open(fileSystem) {
   return openLsm({ fileSystem, executor: new InlineExecutor(fileSystem), tuning }).lsm;
 }
 
-/** Writes the same keys in each flush, and lets a second pass after it. */
+/** Writes the same keys in each flush, and lets `seconds` pass after it. */
 async function written({
   fileSystem = new MemoryFileSystem(),
   lookups = 0,
+  seconds = 1,
   roomBytes = Infinity,
   flushes = FLUSHES,
 }) {
@@ -31,7 +32,7 @@ async function written({
       arena.add({ type: RecordType.VALUE, key: `key-${key}`, value, mark: true });
     await lsm.flush([arena.source()], new Float64Array(STORED_SLOT_COUNT));
     for (let left = lookups; left > 0; left--) expect(read(lsm)).toBe(flush);
-    lsm.maintain("busy", roomBytes);
+    for (let left = seconds; left > 0; left--) lsm.maintain("busy", roomBytes);
     await lsm.waitIdle();
   }
   return lsm;
@@ -57,7 +58,7 @@ test("a long burst merges level 0 on the way", async () => {
   expect((await written({ flushes: 90 })).info.level0Depth).toBeLessThan(64);
 });
 
-test.each([{ lookups: 2 * KEYS }, { roomBytes: 10 << 20 }])(
+test.each([{ lookups: 2 * KEYS }, { roomBytes: 10 << 20 }, { seconds: 10 }])(
   "level 0 stays flat with %p",
   async (load) => {
     expect((await written(load)).info.level0Depth).toBeLessThan(5);
