@@ -257,7 +257,7 @@ class Campaign {
       wire: tap,
       stored: await storedJobs(this.#port, database),
       isPopping: list !== undefined,
-      removalOf: (job) => (list === undefined ? undefined : this.#history.removalOf(list, job)),
+      changesSince: (job) => (list === undefined ? [] : this.#history.changesSince(list, job)),
     });
     const lines = [
       `jobs enqueued and answered: ${notes.answered.length}`,

@@ -1,14 +1,12 @@
-/** What dkv itself says of jobs: which ones its keys still hold, and which frame of its log took one from its list. */
+/** What dkv itself says of jobs: which ones its keys still hold, and which frames of its log changed their lists. */
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { Redis } from "ioredis";
 import {
   keyBytesAt,
   keyStartAt,
-  RecordType,
   recordBytesAt,
   subKeyBytesAt,
-  typeAt,
 } from "../../src/base/record/record.ts";
 import {
   type ArenaViews,
@@ -19,16 +17,14 @@ import {
 } from "../../src/wal/frame.ts";
 import { jobsIn } from "./wire-tap.ts";
 
-/** The frame that removed a job from its list. */
-export interface Removal {
+/** A frame that changed a list. */
+export interface ListChange {
   readonly index: number;
   readonly clockMs: number;
 }
 
-interface ListRecord extends Removal {
+interface ListRecord extends ListChange {
   readonly key: string;
-  readonly subKey: string;
-  readonly isTombstone: boolean;
   readonly jobs: ReadonlySet<string>;
 }
 
@@ -75,14 +71,11 @@ export class ListHistory {
     }
   }
 
-  /** Returns undefined unless the log has the job in `key`, and a later record that replaces it. */
-  removalOf(key: string, job: string): Removal | undefined {
+  /** Returns the changes of `key` from the job's push on; none if the log lacks that. A patch does not name the job that it removes. */
+  changesSince(key: string, job: string): ListChange[] {
     const records = this.#frames.flat().filter((record) => record.key === key);
-    const last = records.findLastIndex(({ jobs }) => jobs.has(job));
-    if (last < 0) return undefined;
-    const replaces = ({ subKey, isTombstone }: ListRecord) =>
-      subKey === records[last]!.subKey || (isTombstone && subKey === "");
-    return records.slice(last + 1).find(replaces);
+    const push = records.findIndex(({ jobs }) => jobs.has(job));
+    return push < 0 ? [] : records.slice(push);
   }
 
   #addFrame(arena: ArenaViews, start: number): void {
@@ -99,8 +92,6 @@ export class ListHistory {
           index,
           clockMs,
           key,
-          subKey: bytes.toString("hex", keyEnd, subKeyEnd),
-          isTombstone: typeAt(words, at) === RecordType.TOMBSTONE,
           jobs: jobsIn(bytes.subarray(subKeyEnd, end)),
         });
       at = end;

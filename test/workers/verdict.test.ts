@@ -9,6 +9,8 @@ interface Story {
   readonly isStored?: boolean;
   readonly isPopping?: boolean;
   readonly removedMs?: number;
+  /** The times at which other jobs were delivered. */
+  readonly others?: Record<string, number>;
 }
 
 /** Every job has the same story. One BRPOP was sent at 1000 and lost its connection at 2000. */
@@ -21,11 +23,14 @@ function evidenceOf(story: Story, jobs = ["a"]): Evidence {
       pushes: each(pushes),
       returns: each(story.returns ?? 0),
       deliveries: each(deliveries),
+      firstPops: new Map(
+        Object.entries(story.others ?? {}).map(([job, ms]) => [job, { sentMs: ms, endedMs: ms }]),
+      ),
       unansweredPops: [{ sentMs: 1000, endedMs: 2000 }],
     },
     stored: new Map(isStored ? jobs.map((job) => [job, "unacked"]) : []),
     isPopping,
-    removalOf: () => (removedMs === undefined ? undefined : { index: 7, clockMs: removedMs }),
+    changesSince: () => (removedMs === undefined ? [] : [{ index: 7, clockMs: removedMs }]),
   };
 }
 
@@ -41,6 +46,9 @@ test.each<[Story, Reason[]]>([
   [{ isStored: true }, ["not run: still stored"]],
   [{ deliveries: 1 }, ["not run: dropped by the worker"]],
   [{ removedMs: 1990 }, ["not run: popped, not answered"]],
+  [{ removedMs: 1990, others: { A: 900, b: 3000 } }, ["not run: popped, not answered"]],
+  [{ removedMs: 1990, others: { A: 3000 } }, ["not run: lost by dkv"]],
+  [{ removedMs: 1990, others: { b: 900 } }, ["not run: lost by dkv"]],
   [{}, ["not run: lost by dkv"]],
   [{ removedMs: 500 }, ["not run: lost by dkv"]],
   [{ removedMs: 2001 }, ["not run: lost by dkv"]],

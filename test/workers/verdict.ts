@@ -1,13 +1,13 @@
 /**
  * Explains each job that did not run exactly once, from the programs' notes, the wire, and dkv's keys and log.
  *
- * A job counts as lost by dkv unless there is evidence of something else. For "popped, not answered" both of these must hold:
- * the log that survived the failover has the push and a later removal, and a BRPOP that was under way at the time of that
- * removal got no reply. One such BRPOP explains one job.
+ * A job counts as lost by dkv unless there is evidence of something else. For "popped, not answered" all of these must hold:
+ * the log that survived the failover has the push, it changes the list during a BRPOP that got no reply, and the job was
+ * next in line for that BRPOP. One such BRPOP explains one job.
  */
 import type { Notes } from "./queues.ts";
-import type { Removal } from "./stored-jobs.ts";
-import type { Wire } from "./wire-tap.ts";
+import type { ListChange } from "./stored-jobs.ts";
+import type { Pop, Wire } from "./wire-tap.ts";
 
 /** A frame's clock is read once in a turn of the event loop, which may have begun before the request arrived. */
 const CLOCK_SLACK_MS = 100;
@@ -31,13 +31,20 @@ export interface Evidence {
   readonly stored: ReadonlyMap<string, string>;
   /** True if the worker pops jobs, so that each push can be delivered only once. */
   readonly isPopping: boolean;
-  removalOf(job: string): Removal | undefined;
+  changesSince(job: string): readonly ListChange[];
 }
 
 export interface Finding {
   readonly job: string;
   readonly reason: Reason;
   readonly detail: string;
+}
+
+/** Jobs are pushed in the order of their names. A job that is put back goes to the front. */
+function isNextInLine(job: string, pop: Pop, { firstPops }: Wire): boolean {
+  return [...firstPops].every(([other, { sentMs, endedMs }]) =>
+    other <= job ? sentMs <= pop.endedMs : endedMs >= pop.sentMs || firstPops.has(job),
+  );
 }
 
 export function explain(evidence: Evidence): Finding[] {
@@ -60,18 +67,17 @@ export function explain(evidence: Evidence): Finding[] {
   const explainAbsence = (job: string): Finding => {
     if (stored.has(job)) return finding(job, "not run: still stored", `, in ${stored.get(job)}`);
     if (deliveries(job) > returns(job)) return finding(job, "not run: dropped by the worker");
-    const removal = evidence.removalOf(job);
-    if (removal === undefined) return finding(job, "not run: lost by dkv", ", no pop in the log");
-    const { index, clockMs } = removal;
-    const pop = [...pops].find(
-      ({ sentMs, endedMs }) => sentMs - CLOCK_SLACK_MS <= clockMs && clockMs <= endedMs,
-    );
-    const removed = `, removed by frame ${index}`;
-    if (pop === undefined)
-      return finding(job, "not run: lost by dkv", `${removed} without a BRPOP`);
-    pops.delete(pop);
-    const ended = `, ${pop.endedMs - clockMs} ms before the connection of a BRPOP ended`;
-    return finding(job, "not run: popped, not answered", removed + ended);
+    const changes = evidence.changesSince(job);
+    if (changes.length === 0) return finding(job, "not run: lost by dkv", ", no push in the log");
+    for (const pop of pops) {
+      const change = changes.findLast(
+        ({ clockMs }) => pop.sentMs - CLOCK_SLACK_MS <= clockMs && clockMs <= pop.endedMs,
+      );
+      if (change === undefined || !isNextInLine(job, pop, wire)) continue;
+      pops.delete(pop);
+      return finding(job, "not run: popped, not answered", `, by frame ${change.index}`);
+    }
+    return finding(job, "not run: lost by dkv", ", without a BRPOP");
   };
   const repeated = [...notes.runs].filter(([, runs]) => runs > 1);
   return [

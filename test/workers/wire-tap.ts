@@ -12,8 +12,8 @@ const PUSHES = new Set(["LPUSH", "RPUSH", "EVAL", "EVALSHA"]);
 const FETCHES = new Set(["BRPOP", "EVAL", "EVALSHA"]);
 const NIL = /^(\*-1|_)\r\n/;
 
-/** A BRPOP whose connection ended before its reply. Times are milliseconds since the epoch. */
-export interface UnansweredPop {
+/** A BRPOP, until its reply or the end of its connection. Times are milliseconds since the epoch. */
+export interface Pop {
   readonly sentMs: number;
   readonly endedMs: number;
 }
@@ -25,7 +25,9 @@ export interface Wire {
   readonly returns: ReadonlyMap<string, number>;
   /** How often a pop or a script has given each job to the worker. */
   readonly deliveries: ReadonlyMap<string, number>;
-  readonly unansweredPops: readonly UnansweredPop[];
+  /** The pop that first delivered each job. */
+  readonly firstPops: ReadonlyMap<string, Pop>;
+  readonly unansweredPops: readonly Pop[];
 }
 
 /** Returns the names of the jobs that occur in `bytes`. */
@@ -48,7 +50,8 @@ export class WireTap implements Wire {
   readonly pushes = new Map<string, number>();
   readonly returns = new Map<string, number>();
   readonly deliveries = new Map<string, number>();
-  readonly unansweredPops: UnansweredPop[] = [];
+  readonly firstPops = new Map<string, Pop>();
+  readonly unansweredPops: Pop[] = [];
   /** The error replies by their beginning. */
   readonly errors = new Map<string, number>();
   readonly #servers: Server[];
@@ -67,6 +70,11 @@ export class WireTap implements Wire {
 
   close(): void {
     for (const server of this.#servers) server.close();
+  }
+
+  #notePop(sentMs: number, reply: Buffer): void {
+    for (const job of jobsIn(reply))
+      if (!this.firstPops.has(job)) this.firstPops.set(job, { sentMs, endedMs: Date.now() });
   }
 
   #relay(client: Socket, server: Socket, pushes: Map<string, number>): void {
@@ -88,6 +96,7 @@ export class WireTap implements Wire {
       if (request.name === "EXEC" && NIL.test(reply.toString("latin1", 0, 5)))
         for (const push of request.queued) count(pushes, push, -1);
       if (FETCHES.has(request.name)) count(this.deliveries, reply);
+      if (request.name === "BRPOP") this.#notePop(request.sentMs, reply);
       const error = /^-([^\r]+)/.exec(reply.toString("latin1", 0, 60))?.[1];
       if (error !== undefined) this.errors.set(error, (this.errors.get(error) ?? 0) + 1);
     });
