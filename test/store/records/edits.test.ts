@@ -288,8 +288,10 @@ test.each([5000, 50_000])(
 
 /** With `replacingExpiry`, replaces the key with a hash that has 120 more fields. */
 function setField(name: string, value: string, replacingExpiry?: number): void {
-  select();
+  // A key that is replaced may hold a string, so an absent key gives the object.
+  store.select(KEY, 0, replacingExpiry === undefined ? KEY.length : 1);
   const hash = store.collections.hash();
+  select();
   const names = replacingExpiry === undefined ? [name] : [...Array(120).keys(), name];
   if (replacingExpiry !== undefined) hash.replace(replacingExpiry);
   for (const each of names) {
@@ -300,8 +302,9 @@ function setField(name: string, value: string, replacingExpiry?: number): void {
 }
 
 /** Changes a hash of 5 KB that only a table has. Returns the bytes that this adds to a long unit. */
-async function changeLongPage(change: () => void): Promise<number> {
+async function changeLongPage(change: () => void, prepare = select): Promise<number> {
   await inFrame(store, () => setField("last", "v".repeat(40), 0));
+  await inFrame(store, prepare);
   await flush();
   await reopen();
   let bytes = 0;
@@ -339,4 +342,15 @@ test("A long unit may change one long page any number of times", async () => {
     for (let count = 0; count < 5000; count++) setField("7", "w".repeat(count % 9));
   });
   expect(bytes).toBeLessThan(6 * 5000);
+});
+
+test("A long page that replaces a string of the same bytes is a hash", async () => {
+  const makeString = () => {
+    select();
+    store.findAny();
+    const { bytes, valueStart, valueEnd } = store.found;
+    store.strings.put(bytes, valueStart, valueEnd, 0);
+  };
+  await changeLongPage(() => setField("last", "v".repeat(40), 0), makeString);
+  await expect(read()).rejects.toThrow("WRONGTYPE");
 });
