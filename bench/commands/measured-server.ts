@@ -1,4 +1,6 @@
 /** One server of the benchmark commands, with its samples of each row. A row that fails on it is not run there again. */
+
+import { ToolError } from "../../src/tools/tool-error.ts";
 import type { ServerProcess } from "../harness.ts";
 import type { SizedData } from "./catalog.ts";
 import type { CommandRow } from "./row.ts";
@@ -15,7 +17,7 @@ export class MeasuredServer {
   /** Microseconds of CPU a request, in each round. */
   readonly samples = new Map<CommandRow, number[]>();
   readonly failures = new Map<CommandRow, string>();
-  readonly #client: RowClient;
+  #client: RowClient;
   readonly #requests = new Map<CommandRow, number>();
   #loaded: SizedData | undefined;
 
@@ -35,7 +37,9 @@ export class MeasuredServer {
       await this.#client.checkData();
       this.samples.set(row, [...(this.samples.get(row) ?? []), micros]);
     } catch (error) {
-      if (!(error instanceof RowFailure)) throw error;
+      if (!(error instanceof RowFailure || error instanceof ToolError)) throw error;
+      // A malformed or surplus reply ends its connection, or shifts the later replies.
+      this.#client = await this.#client.reopen(this.process.port);
       for (const failed of this.#loaded === data ? [row] : data.rows) {
         this.failures.set(failed, error.message);
         this.samples.delete(failed);

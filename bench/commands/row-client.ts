@@ -78,6 +78,15 @@ export class RowClient {
       throw new RowFailure(`the reply to ${this.#data.invariant} has changed`);
   }
 
+  /** Closes this client, and returns one with new connections. */
+  reopen(port: number): Promise<RowClient> {
+    this.close();
+    return RowClient.open(port, {
+      connections: this.#connections.length,
+      pipeline: this.#pipeline,
+    });
+  }
+
   close(): void {
     for (const connection of this.#connections) connection.close();
   }

@@ -5,6 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { chooseData, labelOf, SMOKE_SIZES, specsOf } from "../../bench/commands/catalog.ts";
 import type { RowResult } from "../../bench/commands/commands-report.ts";
+import { MeasuredServer } from "../../bench/commands/measured-server.ts";
 import { type CommandRow, row } from "../../bench/commands/row.ts";
 import { RowClient } from "../../bench/commands/row-client.ts";
 import { ManagedDkv } from "../support/managed-dkv.ts";
@@ -104,3 +105,15 @@ test.skipIf(!hasRedis)(
     }
   },
 );
+
+test("a row that ends its connection fails alone", async () => {
+  const { port } = server;
+  const unmeasured = { port, settle: () => undefined, cpuSeconds: () => 0 };
+  const own = await RowClient.open(port, { connections: 1, pipeline: 8 });
+  const measured = new MeasuredServer(unmeasured, own);
+  const [data] = chooseData(SMOKE_SIZES, ["get"]);
+  const [ending, next] = [row("QUIT"), row("PING")];
+  for (const each of [ending, next]) await measured.sample(data, each, 0);
+  expect([...measured.failures.keys()]).toEqual([ending]);
+  expect([...measured.samples.keys()]).toEqual([next]);
+});
