@@ -82,6 +82,8 @@ async function play(client, lines) {
 
 async function measure([line, ...setUp]) {
   const node = new StartingNode(imageOf({}), ["--appendfsync", "no"]);
+  // A command that meets a stall of the machine would run again in slices, and be counted twice.
+  node.clock.monotonicMs = () => 1;
   node.parts.random = (bytes) => new Uint8Array(bytes).fill(7);
   Object.assign(node.parts.plan, { segmentBytes: 8 * MIB, segmentPoolBytes: 32 * MIB });
   await node.start();
