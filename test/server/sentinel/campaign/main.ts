@@ -1,6 +1,6 @@
 /**
  * `npm run test:sentinel`: five client libraries write by Sentinel through a handover and a kill of the master, on dkv and on
- * Redis. docs/performance.md has the method and the results.
+ * Redis. docs/performance.md has the results.
  */
 import { parseArgs } from "node:util";
 import { askAll, until } from "../../../support/dkv-cluster.ts";
