@@ -9,6 +9,7 @@ import { $, type Subprocess } from "bun";
 import { between, LabNetwork } from "../chaos/lab-network.ts";
 
 export const HOSTS = ["db1", "db2", "db3"];
+export const LATER_HOSTS = ["db4", "db5", "db6"];
 
 const SSH = `#!/bin/sh
 [ "$1" != -t ] || shift
@@ -25,7 +26,7 @@ const UNSHARE = "unshare --fork --kill-child --pid --mount --uts --ipc --cgroup"
 const BOOT_POLLS_MAX = 300;
 
 export class Machines {
-  readonly network = new LabNetwork(HOSTS);
+  readonly network = new LabNetwork([...HOSTS, ...LATER_HOSTS]);
   /** The folder with `ssh` and `scp`. */
   readonly programs: string;
   readonly backups: string;
@@ -45,9 +46,9 @@ export class Machines {
     fs.writeFileSync(join(this.programs, "scp"), SCP, { mode: 0o755 });
   }
 
-  async bootAll(): Promise<void> {
+  async bootFirstThree(): Promise<void> {
     const names = join(this.#folder, "hosts");
-    const lines = HOSTS.map((host) => `${this.network.addressOf(host)} ${host}\n`);
+    const lines = this.network.hosts.map((host) => `${this.network.addressOf(host)} ${host}\n`);
     fs.writeFileSync(names, `127.0.0.1 localhost\n${lines.join("")}`);
     await $`mount --bind ${names} /etc/hosts`;
     for (const host of HOSTS) await this.boot(host);
@@ -79,7 +80,7 @@ export class Machines {
   /** Ends all processes of a machine at once. The other machines hear nothing of it. */
   async kill(host: string): Promise<void> {
     const { child, pid } = this.#running.get(host)!;
-    this.network.cut(host, between([host], HOSTS));
+    this.network.cut(host, between([host], this.network.hosts));
     process.kill(pid, "SIGKILL");
     await child.exited;
   }

@@ -1,7 +1,7 @@
 /**
  * Runs the commands of docs/production.md with dist/dkv.deb on three machines (machines.ts). While a client writes, the
  * primary's machine is lost and replaced, the package is upgraded and purged, and all machines are killed and booted.
- * Then a FLUSHALL is undone, password and certificate change, and two machines are lost.
+ * Then a FLUSHALL is undone, password and certificate change, two machines are lost, and the cluster grows to six.
  * Every acknowledged write has to be on each node, and in the backup.
  *
  *     --tls                 the page's commands for TLS
@@ -18,7 +18,7 @@ import { parseArgs } from "node:util";
 import { $ } from "bun";
 import { Redis } from "ioredis";
 import { runIsolated, whyNotIsolated } from "../chaos/isolation.ts";
-import { HOSTS, Machines } from "./machines.ts";
+import { HOSTS, LATER_HOSTS, Machines } from "./machines.ts";
 
 const ROOT = join(import.meta.dirname, "..", "..");
 const STEP_MS_MAX = 300_000;
@@ -108,6 +108,21 @@ class Load {
   }
 }
 
+const renewal = () =>
+  blocksOf("Certificates")[0]!.replace("DNS:db1", flags.addresses ? "IP:db1" : "$&");
+
+async function grow(run: ReturnType<typeof openShell>, machines: Machines): Promise<void> {
+  const [copyFolders, install] = blocksOf("More machines");
+  const [signing] = renewal().split("\ncat ");
+  await run(copyFolders!);
+  for (const host of LATER_HOSTS) {
+    if (flags.tls) await run(`(${signing!.replaceAll("db1", host)})`);
+    await machines.boot(host);
+  }
+  await run(install!);
+  await run("until dkv cluster status $AT | grep ' 512-.* db4:'; do sleep 2; done");
+}
+
 async function followPage(folder: string, machines: Machines): Promise<void> {
   const run = openShell(folder, machines);
   const names = HOSTS.map((host) => (flags.addresses ? machines.network.addressOf(host) : host));
@@ -139,12 +154,12 @@ async function followPage(folder: string, machines: Machines): Promise<void> {
   await run(`ssh ${purged} 'systemctl stop dkv-zookeeper && dpkg --purge dkv && ! pgrep -u dkv'`);
   await run(`ssh ${purged} 'ls /etc/dkv/dkv.conf /var/lib/dkv/data/MEMBER /var/lib/*/myid'`);
   await load.expectProgress();
-  await run(`set_up ${purged}; wait_for_zookeeper ${purged}; wait_for_three`);
+  await run(`set_up ${purged}; wait_for_zookeeper ${purged}; wait_for_nodes`);
 
   await Promise.all(HOSTS.map((host) => machines.kill(host)));
   for (const host of HOSTS) await machines.boot(host);
   for (const host of HOSTS) await run(`wait_for_zookeeper ${host}`);
-  await run("wait_for_three");
+  await run("wait_for_nodes");
   await load.expectProgress();
   await load.stop();
 
@@ -159,8 +174,10 @@ async function followPage(folder: string, machines: Machines): Promise<void> {
   await run(blocksOf("Undo")[0]!);
   await run(blocksOf("Change the password")[0]!);
   assert.equal(await run("dkv cli $AT GET order:1"), "sent");
+  await run(`dkv cli $AT ACL SETUSER app on '>old' +ping && dkv cli $AT ACL SETUSER app '>new'
+for port in 6379 26379; do for each in old new; do dkv cli $AT -p $port --user app -a $each PING; done; done`);
   if (flags.tls) {
-    await run(blocksOf("Certificates")[0]!.replace("DNS:db1", flags.addresses ? "IP:db1" : "$&"));
+    await run(renewal());
     await run("until dkv cli $AT --sni db.example PING; do sleep 2; done");
   }
   for (const host of HOSTS.slice(1)) await machines.kill(host);
@@ -170,8 +187,10 @@ async function followPage(folder: string, machines: Machines): Promise<void> {
   }
   await run(blocksOf("Two machines")[0]!);
   await expectAllWrites("$AT");
-  await run(`dkv cli $AT SAVE
-dkv restore ${machines.backups}/main --key-file dkv-cluster/backup.key --dir restored
+  await grow(run, machines);
+  await expectAllWrites("$AT");
+  await run(`for host in db1 db4; do dkv cli \${AT/db1,db2,db3/$host} SAVE; done
+dkv restore ${machines.backups}/main --key-file dkv-cluster/backup.key --dir restored --no-users
 unset DKV_CLI_AUTH
 dkv --dir restored --bind 127.0.0.1 --cluster-slot-hash crc16 --daemonize yes`);
   await expectAllWrites("-h 127.0.0.1");
@@ -181,7 +200,7 @@ dkv --dir restored --bind 127.0.0.1 --cluster-slot-hash crc16 --daemonize yes`);
 async function runInside(folder: string, cgroup: string): Promise<number> {
   fs.symlinkSync(join(ROOT, "dist"), join(folder, "dist"));
   const machines = new Machines(folder, cgroup, flags.zookeeper && resolve(flags.zookeeper));
-  await machines.bootAll();
+  await machines.bootFirstThree();
   try {
     await followPage(folder, machines);
     return 0;
