@@ -98,7 +98,8 @@ async function startNodes(
   flags: MemoryFlags,
 ) {
   const settings = { fsync: "everysec", maxmemory } as const;
-  const more = ["--multiplexing-api", flags.multiplexingApi];
+  // On slow cores the last of 400 uploads of 8 MB waits for longer than the default allows.
+  const more = ["--multiplexing-api", flags.multiplexingApi, "--memory-wait-timeout", "300"];
   if (via === "standalone") {
     const kind = targetKind(flags.target);
     const server = await workspace.start(
