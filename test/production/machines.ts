@@ -89,6 +89,15 @@ export class Machines {
     fs.rmSync(join(this.#folder, host), { recursive: true });
   }
 
+  /** Kills the machines, and boots empty ones in their places. */
+  async replace(hosts: readonly string[]): Promise<void> {
+    for (const host of hosts) await this.kill(host);
+    for (const host of hosts) {
+      this.eraseDisk(host);
+      await this.boot(host);
+    }
+  }
+
   /** Returns the output. Throws if the command fails. */
   run(host: string, command: string): Promise<string> {
     return $`${join(this.programs, "ssh")} ${host} ${command}`.text();

@@ -1,7 +1,7 @@
 /**
  * Runs the commands of docs/production.md with dist/dkv.deb on three machines (machines.ts). While a client writes, the
  * primary's machine is lost and replaced, the package is upgraded and purged, and all machines are killed and booted.
- * Then a FLUSHALL is undone, password and certificate change, two machines are lost, and the cluster grows to six.
+ * Then a FLUSHALL is undone, password and certificate change, two machines are lost and then all, and the cluster grows to six.
  * Every acknowledged write has to be on each node, and in the backup.
  *
  *     --tls                 the page's commands for TLS
@@ -180,20 +180,18 @@ for port in 6379 26379; do for each in old new; do dkv cli $AT -p $port --user a
     await run(renewal());
     await run("until dkv cli $AT --sni db.example PING; do sleep 2; done");
   }
-  for (const host of HOSTS.slice(1)) await machines.kill(host);
-  for (const host of HOSTS.slice(1)) {
-    machines.eraseDisk(host);
-    await machines.boot(host);
-  }
+  await machines.replace(HOSTS.slice(1));
   await run(blocksOf("Two machines")[0]!);
+  await expectAllWrites("$AT");
+  await run(`dkv cli $AT SAVE
+dkv restore ${machines.backups}/main --key-file dkv-cluster/backup.key --dir restored
+dkv --dir restored --bind 127.0.0.1 --cluster-slot-hash crc16 --requirepass $DKV_CLI_AUTH --daemonize yes`);
+  await expectAllWrites("-h 127.0.0.1");
+  await machines.replace(HOSTS);
+  await run(blocksOf("All machines")[0]!);
   await expectAllWrites("$AT");
   await grow(run, machines);
   await expectAllWrites("$AT");
-  await run(`for host in db1 db4; do dkv cli \${AT/db1,db2,db3/$host} SAVE; done
-dkv restore ${machines.backups}/main --key-file dkv-cluster/backup.key --dir restored --no-users
-unset DKV_CLI_AUTH
-dkv --dir restored --bind 127.0.0.1 --cluster-slot-hash crc16 --daemonize yes`);
-  await expectAllWrites("-h 127.0.0.1");
   console.log(`\npassed: none of ${load.acknowledged.length} acknowledged writes is lost`);
 }
 
