@@ -79,6 +79,15 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.instance }} is nearly full, and it refuses writes."
           description: Enlarge the disk, or delete keys.
+      - alert: DkvDiskFilling
+        expr: >-
+          dkv_disk_free_bytes{job="dkv"} < 0.25 * dkv_data_bytes{job="dkv"}
+          unless dkv_data_limit_bytes{job="dkv"} > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "The free space of {{ $labels.instance }} is less than a quarter of its data."
+          description: Enlarge the disk, or delete keys.
       - alert: DkvDataNearLimit
         expr: >-
           dkv_data_bytes{job="dkv"} > 0.8 * (dkv_data_limit_bytes{job="dkv"} > 0)
