@@ -172,7 +172,7 @@ describe("docker-compose.plain.yml", () => {
     expect([0, 1, 2].map((at) => haproxy.environment[`NODE_${at}`])).toEqual(addresses);
     const used = [...read("docker/haproxy.cfg").matchAll(/\$\{(\w+)\}/g)].map(([, name]) => name);
     expect(new Set(used)).toEqual(
-      new Set([...Object.keys(haproxy.environment), "PASSWORD", "TLS_DIR"]),
+      new Set([...Object.keys(haproxy.environment), "PASSWORD", "TLS_CA", "TLS_DIR"]),
     );
   });
 });
