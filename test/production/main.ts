@@ -1,7 +1,7 @@
 /**
  * Runs the commands of docs/production.md with dist/dkv.deb on three machines (machines.ts). While a client writes, the
  * primary's machine is lost and replaced, the package is upgraded and purged, and all machines are killed and booted.
- * Then a FLUSHALL is undone, password and certificate change, two machines are lost and then all, and the cluster grows to six.
+ * Then a FLUSHALL is undone, password and CA change, two machines are lost and then all, and the cluster grows to six.
  * Every acknowledged write has to be on each node, and in the backup.
  *
  *     --tls                 the page's commands for TLS
@@ -18,9 +18,11 @@ import { parseArgs } from "node:util";
 import { $ } from "bun";
 import { Redis } from "ioredis";
 import { runIsolated, whyNotIsolated } from "../chaos/isolation.ts";
+import { Packages } from "../workers/packages.ts";
 import { HOSTS, LATER_HOSTS, Machines } from "./machines.ts";
 
 const ROOT = join(import.meta.dirname, "..", "..");
+const packages = new Packages(join(ROOT, "data/workers"));
 const STEP_MS_MAX = 300_000;
 const END = "end of the step";
 const { values: flags, positionals } = parseArgs({
@@ -51,7 +53,8 @@ function openShell(folder: string, machines: Machines): (commands: string) => Pr
   return async (commands) => {
     console.log(`\n$ ${commands.trim()}`);
     const limit = setTimeout(() => reader.close(), STEP_MS_MAX);
-    await shell.stdin.write(`${commands.replace(/\bdb\d\b/g, nameOf)}\necho ${END}\n`);
+    // `bash -e` overlooks a failure within an && list.
+    await shell.stdin.write(`${commands.replace(/\bdb\d\b/g, nameOf)}\n[ $? = 0 ]; echo ${END}\n`);
     let output = "";
     for (let line = await lines.next(); line.value !== END; line = await lines.next()) {
       assert(!line.done, "the step has failed, or taken too long");
@@ -108,19 +111,36 @@ class Load {
   }
 }
 
-const renewal = () =>
-  blocksOf("Certificates")[0]!.replace("DNS:db1", flags.addresses ? "IP:db1" : "$&");
+async function changeAuthority(run: ReturnType<typeof openShell>): Promise<void> {
+  for (const block of blocksOf("Certificates"))
+    await run(flags.addresses ? block.replace("DNS:$1", () => "IP:$1") : block);
+  assert.match(await run(`dkv cli \${AT/ca.pem/old.pem} PING 2>&1 || true`), /certificate/);
+  for (const host of HOSTS) await run(`ssh ${host} cat /etc/dkv/ca.pem | cmp dkv-cluster/new.pem`);
+  // Open links outlive a certificate, so only new ones show that the nodes trust each other.
+  await run(blocksOf("3.")[0]!);
+}
+
+async function checkBalancer(run: ReturnType<typeof openShell>): Promise<void> {
+  const nodes = HOSTS.map((host, at) => `NODE_${at}=${host}:6379`).join(" ");
+  const tls = flags.tls ? "TLS_CA=dkv-cluster/ca.pem" : "";
+  await run(`LISTEN=127.0.0.1:6380 ${nodes} ${tls} PASSWORD=$DKV_CLI_AUTH \\
+  LD_LIBRARY_PATH='${packages.environment().LD_LIBRARY_PATH}' '${packages.haproxy}' -f '${ROOT}/docker/haproxy.cfg' &
+sleep 5`);
+  // Without its checks, HAProxy would take the nodes in turn.
+  for (const _ of HOSTS)
+    assert.match(await run(`dkv cli \${AT/db1,db2,db3/127.0.0.1} -p 6380 ROLE`), /^master/);
+  await run("kill $!");
+}
 
 async function grow(run: ReturnType<typeof openShell>, machines: Machines): Promise<void> {
-  const [copyFolders, install] = blocksOf("More machines");
-  const [signing] = renewal().split("\ncat ");
-  await run(copyFolders!);
-  for (const host of LATER_HOSTS) {
-    if (flags.tls) await run(`(${signing!.replaceAll("db1", host)})`);
-    await machines.boot(host);
+  for (const host of LATER_HOSTS) await machines.boot(host);
+  for (const block of blocksOf("More machines")) await run(block);
+  if (flags.tls) {
+    const keys = await run("sha256sum dkv-cluster/*/node.key | cut -c-64 | sort -u | wc -l");
+    assert.equal(Number(keys), HOSTS.length + LATER_HOSTS.length);
+    await run("renew db4");
   }
-  await run(install!);
-  await run("until dkv cluster status $AT | grep ' 512-.* db4:'; do sleep 2; done");
+  await run("time until dkv cluster status $AT | grep ' 512-1023 .* db4:'; do sleep 2; done");
 }
 
 async function followPage(folder: string, machines: Machines): Promise<void> {
@@ -139,6 +159,7 @@ async function followPage(folder: string, machines: Machines): Promise<void> {
   await run(blocksOf("3.")[0]!);
   assert.notEqual(await findPrimary(), first);
   await run(blocksOf("4.")[0]!);
+  await checkBalancer(run);
 
   const lost = await findPrimary();
   await machines.kill(lost);
@@ -176,10 +197,7 @@ async function followPage(folder: string, machines: Machines): Promise<void> {
   assert.equal(await run("dkv cli $AT GET order:1"), "sent");
   await run(`dkv cli $AT ACL SETUSER app on '>old' +ping && dkv cli $AT ACL SETUSER app '>new'
 for port in 6379 26379; do for each in old new; do dkv cli $AT -p $port --user app -a $each PING; done; done`);
-  if (flags.tls) {
-    await run(renewal());
-    await run("until dkv cli $AT --sni db.example PING; do sleep 2; done");
-  }
+  if (flags.tls) await changeAuthority(run);
   await machines.replace(HOSTS.slice(1));
   await run(blocksOf("Two machines")[0]!);
   await expectAllWrites("$AT");
@@ -214,6 +232,7 @@ async function runInside(folder: string, cgroup: string): Promise<number> {
 async function runOutside(): Promise<number> {
   assert.equal(whyNotIsolated(), "");
   assert(fs.existsSync(join(ROOT, "dist/dkv.deb")), "run npm run build first");
+  await packages.install(console.log);
   const hierarchy = (await $`findmnt --first-only -n -t cgroup2 -o TARGET`.text()).trim();
   const [, own] = /^0::(.*)$/m.exec(fs.readFileSync("/proc/self/cgroup", "utf8"))!;
   const cgroup = fs.mkdtempSync(join(hierarchy, own!, "dkv-production-"));
