@@ -109,7 +109,9 @@ async function startNodes(
     return { nodes: [server], stop: () => server.kill() };
   }
   requireZookeeper();
-  const group = await DkvGroup.start(workspace, settings, ["--cluster-mode", "plain", ...more]);
+  // The nodes spill gigabytes to one disk, which can block all three for seconds.
+  const cluster = ["--cluster-mode", "plain", "--cluster-writer-timeout", "5000"];
+  const group = await DkvGroup.start(workspace, settings, [...cluster, ...more]);
   const writer = await group.writer();
   const [first, second] = group.processes.filter((each) => each !== writer);
   return { nodes: [first!, writer, second!], stop: () => group.stop() };
