@@ -1,4 +1,4 @@
-/** `bun scripts/debian-package.ts <program>`: packs the built file and deploy/debian with dpkg-deb, into the program's folder. */
+/** `bun scripts/debian-package.ts <program> [--uncompressed]`: packs the built file and deploy/debian with dpkg-deb, into the program's folder. */
 import * as fs from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
@@ -48,7 +48,7 @@ function fillTree(tree: string, program: Buffer, architecture: string): void {
 }
 
 /** Returns the exit status. */
-function pack(path: string): number {
+function pack(path: string, isCompressed: boolean): number {
   const output = join(dirname(path), "dkv.deb");
   // The package of an earlier build must not pass for this one.
   fs.rmSync(output, { force: true });
@@ -66,7 +66,8 @@ function pack(path: string): number {
     const tree = join(scratch, "tree");
     fillTree(tree, program, architecture);
     // Every dpkg reads gzip, and it packs faster than the default, xz.
-    const words = ["dpkg-deb", "--root-owner-group", "-Zgzip", "-z6", "--build", tree, output];
+    const compression = isCompressed ? ["-Zgzip", "-z6"] : ["-Znone"];
+    const words = ["dpkg-deb", "--root-owner-group", ...compression, "--build", tree, output];
     if (!Bun.spawnSync(words, { stderr: "inherit" }).success) return 1;
     console.error(`dkv: ${output} is ready, for ${architecture}`);
     return 0;
@@ -75,4 +76,4 @@ function pack(path: string): number {
   }
 }
 
-process.exitCode = pack(process.argv[2]!);
+process.exitCode = pack(process.argv[2]!, process.argv[3] !== "--uncompressed");

@@ -1,5 +1,6 @@
 #!/bin/sh
-# boot.sh FOLDER NAME SHARED [ZOOKEEPER]: boots systemd in FOLDER/root, on overlays of this system's programs.
+# boot.sh FOLDER NAME LAB TOOLS [ZOOKEEPER]: boots systemd and sshd in FOLDER/root, on overlays of this system's programs.
+# LAB has the shared file system and the keys, and TOOLS the unpacked packages of sshd and sudo.
 # It has to be the first process of new namespaces (machines.ts). Every change stays in FOLDER.
 set -eu
 [ $$ = 1 ]
@@ -7,16 +8,17 @@ folder=$1
 mkdir -p "$folder/root"
 mount --bind "$folder/root" "$folder/root"
 cd "$folder/root"
-mkdir -p dev proc sys run tmp srv old opt var/tmp var/log/apt var/cache/apt var/lib/apt/lists var/backups/dkv
+mkdir -p dev proc sys run tmp srv old opt home root var/tmp var/log/apt var/cache/apt var/lib/apt/lists var/backups/dkv
 chmod 1777 tmp var/tmp
-for part in usr etc var/lib/dpkg; do
+for part in usr etc; do
   mkdir -p $part "$folder/upper/$part" "$folder/scratch/$part"
-  mount -t overlay -o "lowerdir=/$part,upperdir=$folder/upper/$part,workdir=$folder/scratch/$part" overlay $part
+  mount -t overlay -o "lowerdir=$4/$part:/$part,upperdir=$folder/upper/$part,workdir=$folder/scratch/$part" overlay $part
 done
 for part in bin sbin lib lib64; do ln -sfn usr/$part $part; done
 cp --remove-destination /etc/hosts etc/hosts
-mount --bind "$3" var/backups/dkv
-if [ $# = 4 ]; then mount --mkdir --bind -o ro "$4" opt/zookeeper; fi
+cp "$3/keys/host" "$3/keys/operator.pub" etc/ssh
+mount --bind "$3/backups" var/backups/dkv
+if [ $# = 5 ]; then mount --mkdir --bind -o ro "$5" opt/zookeeper; fi
 
 # The kernel's settings and the disks are out of reach.
 mount -t proc proc proc
@@ -27,6 +29,7 @@ mount -t tmpfs -o mode=755 tmpfs dev
 cp -a /dev/null /dev/zero /dev/full /dev/random /dev/urandom /dev/tty dev
 mount --mkdir -t devpts -o newinstance,ptmxmode=666 devpts dev/pts
 ln -s pts/ptmx dev/ptmx
+ln -s /proc/self/fd dev/fd
 pivot_root . old
 cd /
 umount --lazy old
@@ -42,7 +45,30 @@ if [ ! -e /var/prepared ]; then
   echo "$2" > /etc/hostname
   mkdir /etc/systemd/system/sysinit.target.wants
   ln -s /usr/lib/systemd/system/systemd-journald.service /etc/systemd/system/sysinit.target.wants
-  ln -sf /usr/bin/env /usr/local/bin/sudo
+
+  # These only save CPU time. apt needs seconds for the real list of packages.
+  mkdir -p /var/lib/dpkg/info /var/lib/dpkg/updates
+  for name in libc6 passwd openssl default-jre-headless libzookeeper-java; do
+    printf '%s\n' "Package: $name" 'Status: install ok installed' 'Maintainer: Debian' 'Version: 99' \
+      "Architecture: $(dpkg --print-architecture)" 'Description: of the real system' ''
+    touch /var/lib/dpkg/info/$name.list
+  done > /var/lib/dpkg/status
+  echo force-unsafe-io > /etc/dpkg/dpkg.cfg.d/unsafe-io
+  mkdir -p /etc/systemd/system.conf.d
+  printf '[Manager]\nDefaultEnvironment="JAVA_TOOL_OPTIONS=%s"\n' \
+    '-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:-UsePerfData -Xshare:auto' > /etc/systemd/system.conf.d/java.conf
+
+  useradd --system --home-dir /run/sshd --shell /usr/sbin/nologin sshd || [ $? = 9 ]
+  useradd --create-home --shell /bin/bash --password '*' deploy
+  rm -f /etc/sudoers.d/*
+  echo 'deploy ALL=(ALL:ALL) NOPASSWD: ALL' > /etc/sudoers.d/deploy
+  chmod 440 /etc/sudoers /etc/sudoers.d/deploy
+  printf '%s\n' 'HostKey /etc/ssh/host' 'AuthorizedKeysFile /etc/ssh/operator.pub' 'AllowUsers deploy' 'LogLevel VERBOSE' \
+    'PasswordAuthentication no' 'KbdInteractiveAuthentication no' 'Subsystem sftp internal-sftp' > /etc/ssh/sshd_config
+  printf '%s\n' '[Service]' 'Type=notify' 'ExecStart=/usr/sbin/sshd -D' 'KillMode=process' 'RuntimeDirectory=sshd' \
+    > /etc/systemd/system/ssh.service
+  mkdir /etc/systemd/system/multi-user.target.wants
+  ln -s ../ssh.service /etc/systemd/system/multi-user.target.wants
   touch /var/prepared
 fi
 # As Debian's installer does.

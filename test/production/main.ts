@@ -4,6 +4,9 @@
  * Then a FLUSHALL is undone, password and CA change, two machines are lost and then all, and the cluster grows to six.
  * Every acknowledged write has to be on each node, and in the backup.
  *
+ *     --script FILE         runs this bash file in place of the page; script.ts has its commands
+ *     --program FILE        a built dkv to pack, in place of dist/dkv
+ *     --package FILE        a package in place of that; the operator runs its dkv
  *     --tls                 the page's commands for TLS
  *     --addresses           addresses in place of the names
  *     --zookeeper FOLDER    a release of ZooKeeper for /opt/zookeeper; otherwise Debian's runs
@@ -19,7 +22,9 @@ import { $ } from "bun";
 import { Redis } from "ioredis";
 import { runIsolated, whyNotIsolated } from "../chaos/isolation.ts";
 import { Packages } from "../workers/packages.ts";
-import { HOSTS, LATER_HOSTS, Machines } from "./machines.ts";
+import { HOSTS, LATER_HOSTS, Machines, unpackTools } from "./machines.ts";
+import { Operator } from "./operator.ts";
+import { runScript } from "./script.ts";
 
 const ROOT = join(import.meta.dirname, "..", "..");
 const packages = new Packages(join(ROOT, "data/workers"));
@@ -28,11 +33,16 @@ const END = "end of the step";
 const { values: flags, positionals } = parseArgs({
   allowPositionals: true,
   options: {
+    script: { type: "string" },
+    program: { type: "string" },
+    package: { type: "string" },
     tls: { type: "boolean" },
     addresses: { type: "boolean" },
     zookeeper: { type: "string" },
   },
 });
+
+const BUILT = resolve(flags.package ?? flags.program ?? join(ROOT, "dist/dkv"));
 
 /** Returns the blocks of commands below a heading. A comment becomes a check of its line's output. */
 function blocksOf(heading: string): string[] {
@@ -45,7 +55,7 @@ function blocksOf(heading: string): string[] {
 
 /** Starts the operator's bash. Returns a function that runs commands in it, and returns their output. */
 function openShell(folder: string, machines: Machines): (commands: string) => Promise<string> {
-  const env = { PATH: `${machines.programs}:/usr/sbin:/usr/bin`, HOME: folder };
+  const env = { PATH: `/usr/sbin:/usr/bin`, HOME: folder };
   const shell = Bun.spawn(["bash", "-e"], { cwd: folder, env, stdin: "pipe" });
   const reader = createInterface(Readable.from(shell.stdout));
   const lines = reader[Symbol.asyncIterator]();
@@ -133,7 +143,7 @@ sleep 5`);
 }
 
 async function grow(run: ReturnType<typeof openShell>, machines: Machines): Promise<void> {
-  for (const host of LATER_HOSTS) await machines.boot(host);
+  await machines.boot(LATER_HOSTS);
   for (const block of blocksOf("More machines")) await run(block);
   if (flags.tls) {
     const keys = await run("sha256sum dkv-cluster/*/node.key | cut -c-64 | sort -u | wc -l");
@@ -144,6 +154,7 @@ async function grow(run: ReturnType<typeof openShell>, machines: Machines): Prom
 }
 
 async function followPage(folder: string, machines: Machines): Promise<void> {
+  await machines.boot(HOSTS);
   const run = openShell(folder, machines);
   const names = HOSTS.map((host) => (flags.addresses ? machines.network.addressOf(host) : host));
   const findPrimary = async () => {
@@ -162,10 +173,9 @@ async function followPage(folder: string, machines: Machines): Promise<void> {
   await checkBalancer(run);
 
   const lost = await findPrimary();
-  await machines.kill(lost);
-  machines.eraseDisk(lost);
+  await machines.erase([lost]);
   await load.expectProgress();
-  await machines.boot(lost);
+  await machines.boot([lost]);
   await run(blocksOf("Replace")[0]!.replaceAll("db2", lost));
   await run(blocksOf("Upgrade")[0]!);
 
@@ -177,8 +187,8 @@ async function followPage(folder: string, machines: Machines): Promise<void> {
   await load.expectProgress();
   await run(`set_up ${purged}; dkv cluster check $AT --wait 5m`);
 
-  await Promise.all(HOSTS.map((host) => machines.kill(host)));
-  for (const host of HOSTS) await machines.boot(host);
+  await machines.kill(HOSTS);
+  await machines.boot(HOSTS);
   await run("dkv cluster check $AT --wait 5m");
   await load.expectProgress();
   await load.stop();
@@ -212,16 +222,32 @@ dkv --dir restored --bind 127.0.0.1 --cluster-slot-hash crc16 --requirepass $DKV
   console.log(`\npassed: none of ${load.acknowledged.length} acknowledged writes is lost`);
 }
 
+/** Fills a new folder with dkv and dkv.deb, from either. An uncompressed package saves seconds on each machine. */
+async function prepareBuild(build: string, file: string): Promise<string> {
+  fs.mkdirSync(build);
+  if (file.endsWith(".deb")) {
+    fs.symlinkSync(file, join(build, "dkv.deb"));
+    await $`dpkg-deb --extract ${file} ${build}/files`;
+    fs.symlinkSync("files/usr/bin/dkv", join(build, "dkv"));
+  } else {
+    fs.copyFileSync(file, join(build, "dkv"));
+    await $`${process.execPath} ${ROOT}/scripts/debian-package.ts ${build}/dkv --uncompressed`;
+  }
+  return build;
+}
+
 async function runInside(folder: string, cgroup: string): Promise<number> {
-  fs.symlinkSync(join(ROOT, "dist"), join(folder, "dist"));
   const machines = new Machines(folder, cgroup, flags.zookeeper && resolve(flags.zookeeper));
-  await machines.bootFirstThree();
+  await machines.prepare();
+  const operator = new Operator(machines.home, flags.tls === true);
+  operator.useBuild(await prepareBuild(join(folder, "build"), BUILT));
   try {
-    await followPage(folder, machines);
+    if (flags.script === undefined) await followPage(operator.folder, machines);
+    else await runScript(resolve(flags.script), machines, operator);
     return 0;
   } catch (error) {
-    const logs = "journalctl -n 25 -u dkv-zookeeper; journalctl -n 25 -u dkv";
-    for (const host of HOSTS) console.log(await machines.run(host, logs).catch(String));
+    const logs = "journalctl -q -n 10 -u dkv-zookeeper; journalctl -q -n 25 -u dkv";
+    for (const host of machines.running) console.log(await machines.run(host, logs).catch(String));
     console.error(error);
     return 1;
   }
@@ -230,8 +256,9 @@ async function runInside(folder: string, cgroup: string): Promise<number> {
 /** Makes the folder and the cgroup of the machines, and removes both after their namespaces have ended. */
 async function runOutside(): Promise<number> {
   assert.equal(whyNotIsolated(), "");
-  assert(fs.existsSync(join(ROOT, "dist/dkv.deb")), "run npm run build first");
-  await packages.install(console.log);
+  assert(fs.existsSync(BUILT), `there is no ${BUILT}: run npm run build first`);
+  await unpackTools();
+  if (flags.script === undefined) await packages.install(console.log);
   const hierarchy = (await $`findmnt --first-only -n -t cgroup2 -o TARGET`.text()).trim();
   const [, own] = /^0::(.*)$/m.exec(fs.readFileSync("/proc/self/cgroup", "utf8"))!;
   const cgroup = fs.mkdtempSync(join(hierarchy, own!, "dkv-production-"));
@@ -247,5 +274,5 @@ async function runOutside(): Promise<number> {
 }
 
 const isInside = process.pid === 1 && positionals.length === 2;
-assert(isInside || positionals.length === 0, "expected only --tls, --addresses and --zookeeper");
+assert(isInside || positionals.length === 0, "expected only the options in this file's header");
 process.exit(await (isInside ? runInside(positionals[0]!, positionals[1]!) : runOutside()));

@@ -1,0 +1,188 @@
+/**
+ * The applications of a cluster. One finds the primary by Sentinel, and one for each node stays connected to it: all add
+ * numbers to a set. Others log in at both ports again and again.
+ *
+ * They take password and CA from the operator's folder at their start, and again at `reread`.
+ */
+import assert from "node:assert/strict";
+import * as fs from "node:fs";
+import { join } from "node:path";
+import { Redis } from "ioredis";
+
+const KEY = "written";
+const WRITE_PAUSE_MS = 100;
+const LOGIN_PAUSE_MS = 250;
+const COMMAND_MS_MAX = 30_000;
+const PROGRESS_MS_MAX = 120_000;
+const PROGRESS_WRITES = 20;
+/** A node that does not run, or stops, fails no login. */
+const NODE_IS_DOWN = /ECONN|EHOSTUNREACH|EPIPE|ETIMEDOUT|is closed|disconnected|timed out/;
+
+export class Load {
+  readonly acknowledged = new Set<string>();
+  hosts: readonly string[];
+  readonly #folder: string;
+  readonly #failures: string[] = [];
+  #login: { password: string; tls?: { ca: Buffer } } = { password: "" };
+  #next = 0;
+  #clients: Promise<void>[] = [];
+  #isRunning = false;
+
+  constructor(folder: string, hosts: readonly string[]) {
+    this.#folder = folder;
+    this.hosts = hosts;
+    this.reread();
+  }
+
+  reread(): void {
+    const ca = join(this.#folder, "ca.pem");
+    this.#login = {
+      password: fs.readFileSync(join(this.#folder, "password"), "utf8").trim(),
+      ...(fs.existsSync(ca) && { tls: { ca: fs.readFileSync(ca) } }),
+    };
+  }
+
+  start(): void {
+    assert(!this.#isRunning);
+    this.#isRunning = true;
+    const steady = this.hosts.map((host) => this.#stayConnected(host));
+    this.#clients = [this.#followSentinel(), this.#logIn(), ...steady];
+  }
+
+  async stop(): Promise<void> {
+    this.#isRunning = false;
+    await Promise.all(this.#clients);
+  }
+
+  /** Returns the commands and logins that running nodes have failed since the last call. */
+  takeFailures(): string[] {
+    return this.#failures.splice(0);
+  }
+
+  async expectProgress(): Promise<void> {
+    const wanted = this.acknowledged.size + PROGRESS_WRITES;
+    const endMs = Date.now() + PROGRESS_MS_MAX;
+    while (this.acknowledged.size < wanted) {
+      assert(Date.now() < endMs, "no write is acknowledged");
+      await Bun.sleep(100);
+    }
+  }
+
+  /** Returns the acknowledged writes that a node does not return. */
+  async missingAt(host: string): Promise<Set<string>> {
+    const expected = new Set(this.acknowledged);
+    const client = await this.#connect(host, 6379);
+    try {
+      return expected.difference(new Set(await client.smembers(KEY)));
+    } finally {
+      client.disconnect();
+    }
+  }
+
+  async expectAllWrites(hosts = this.hosts): Promise<void> {
+    for (const host of hosts) {
+      const missing = [...(await this.missingAt(host))];
+      assert(
+        missing.length === 0,
+        `${host} lacks ${missing.length} writes: ${missing.slice(0, 9)}`,
+      );
+    }
+  }
+
+  async #connect(host: string, port: number): Promise<Redis> {
+    const { password, tls } = this.#login;
+    let cause: unknown;
+    const client = new Redis({
+      host,
+      port,
+      ...(tls && { tls }),
+      password,
+      lazyConnect: true,
+      enableReadyCheck: false,
+      disableClientInfo: true,
+      retryStrategy: null,
+      connectTimeout: 3000,
+      commandTimeout: COMMAND_MS_MAX,
+    }).on("error", (error) => {
+      cause = error;
+    });
+    try {
+      await client.connect();
+      await client.ping();
+      return client;
+    } catch (error) {
+      client.disconnect();
+      throw cause ?? error;
+    }
+  }
+
+  async #write(client: Redis): Promise<void> {
+    const number = `${this.#next++}`;
+    await client.sadd(KEY, number);
+    this.acknowledged.add(number);
+  }
+
+  #noteFailure(where: string, error: unknown): void {
+    this.#failures.push(`${new Date().toISOString()} ${where}: ${error}`);
+  }
+
+  /** An error counts between two successes of one connection. Before and after them, the node may be starting or stopping. */
+  async #stayConnected(host: string): Promise<void> {
+    while (this.#isRunning) {
+      const client = await this.#connect(host, 6379).catch(() => undefined);
+      let hasServed = false;
+      let firstError: unknown;
+      while (this.#isRunning && client?.status === "ready") {
+        try {
+          await this.#write(client);
+          if (hasServed && firstError !== undefined) this.#noteFailure(host, firstError);
+          hasServed = true;
+          firstError = undefined;
+        } catch (error) {
+          firstError ??= error;
+          // A machine that was killed closes no connection.
+          if (/timed out/.test(`${error}`)) {
+            this.#noteFailure(host, error);
+            break;
+          }
+        }
+        await Bun.sleep(WRITE_PAUSE_MS);
+      }
+      client?.disconnect();
+      await Bun.sleep(LOGIN_PAUSE_MS);
+    }
+  }
+
+  async #followSentinel(): Promise<void> {
+    while (this.#isRunning) {
+      const login = this.#login;
+      const { password, tls } = login;
+      const client = new Redis({
+        sentinels: this.hosts.map((host) => ({ host, port: 26_379 })),
+        name: "mymaster",
+        password,
+        sentinelPassword: password,
+        commandTimeout: 5000,
+        ...(tls && { tls, sentinelTLS: tls, enableTLSForSentinelMode: true }),
+      }).on("error", () => undefined);
+      while (this.#isRunning && login === this.#login) {
+        await this.#write(client).catch(() => undefined);
+        await Bun.sleep(WRITE_PAUSE_MS);
+      }
+      client.disconnect();
+    }
+  }
+
+  async #logIn(): Promise<void> {
+    for (let turn = 0; this.#isRunning; turn++) {
+      const host = this.hosts[(turn >> 1) % this.hosts.length]!;
+      const port = turn % 2 === 0 ? 6379 : 26_379;
+      try {
+        (await this.#connect(host, port)).disconnect();
+      } catch (error) {
+        if (!NODE_IS_DOWN.test(`${error}`)) this.#noteFailure(`login at ${host}:${port}`, error);
+      }
+      await Bun.sleep(LOGIN_PAUSE_MS);
+    }
+  }
+}
