@@ -50,6 +50,8 @@ export function toolEnvironment({
     },
     checkMachine: async (folder, system) =>
       (await import("./machine/check-machine.ts")).checkMachine(folder, system, environment.clock),
+    checkZooCfg: async (path, content) =>
+      (await import("./machine/zookeeper-settings.ts")).checkZooCfg(path, content, environment),
     // Loaded only now: no other tool needs ZooKeeper's client.
     recover: async (flags) =>
       (await import("./recover/recover-run.ts")).runRecovery(flags, environment),

@@ -59,7 +59,7 @@ Commands, each with its own --help:
   server      the server, as without a command; also called redis-server and valkey-server
   cli         a client for terminals and scripts: ${command} cli -p 7000 GET key
   cluster     shows a cluster: status, nodes, slots, watch, moves
-              sets it up on three machines: init, install
+              sets it up on three machines: init, apply, install
               changes it: move, rebalance, drain, abort, failover, stop, forget
   bench       a quick measure of throughput and latency
   import      copies the files of Redis or Valkey, or a running server, into a running dkv

@@ -7,9 +7,14 @@ import { decodeText } from "../../base/disk/text-file.ts";
 import { readAuthorities, readIdentity, TlsError } from "../../base/net/tls-files.ts";
 import { type Property, readProperties } from "../../tools/setup/java-properties.ts";
 import { PLACES, targetOf } from "../../tools/setup/machine-files.ts";
-import { type MachineFinding, machineFinding } from "../../tools/setup/machine-findings.ts";
+import {
+  findingText,
+  type MachineFinding,
+  machineFinding,
+} from "../../tools/setup/machine-findings.ts";
+import { ToolError } from "../../tools/tool-error.ts";
 import { checkExpiry, checkTrust } from "./certificate-trust.ts";
-import type { Machine, NamedFile, NamedPort } from "./machine.ts";
+import { Machine, type NamedFile, type NamedPort } from "./machine.ts";
 
 const INTEGERS =
   /^(tickTime|(init|sync|connectToLearnerMaster)Limit|(min|max)SessionTimeout|maxClientCnxns|clientPortListenBacklog|electionAlg|autopurge\.(snapRetainCount|purgeInterval)|quorum\.cnxn\.threads\.size)$/;
@@ -78,16 +83,34 @@ function problemOfServer({ key, value }: Property): Problem | undefined {
   return [`${key}=${value} names no server`, "Write it as server.1=host:2888:3888."];
 }
 
+/** Judges the text alone, on any machine. Throws ToolError with file and line. */
+export function checkZooCfg(
+  path: string,
+  content: Buffer,
+  { system, clock }: Pick<Machine, "system" | "clock">,
+): void {
+  const findings = new ZookeeperSettings(
+    new Machine(undefined, system, clock),
+    path,
+    content,
+  ).judgeText();
+  if (findings.length > 0) throw new ToolError(findings.map(findingText).join("\n"));
+}
+
 export class ZookeeperSettings {
   readonly #machine: Machine;
   readonly #file: string;
   readonly #bytes: Buffer;
   readonly #lines: readonly Property[];
 
-  constructor(machine: Machine) {
+  constructor(
+    machine: Machine,
+    file = machine.locate(targetOf("zoo.cfg")),
+    bytes = machine.system.read(file),
+  ) {
     this.#machine = machine;
-    this.#file = machine.locate(targetOf("zoo.cfg"));
-    this.#bytes = machine.system.read(this.#file);
+    this.#file = file;
+    this.#bytes = bytes;
     this.#lines = readProperties(this.#bytes);
   }
 

@@ -3,7 +3,7 @@ import { spawn, spawnSync } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { lookup } from "node:dns/promises";
 import * as fs from "node:fs";
-import { networkInterfaces } from "node:os";
+import { hostname, networkInterfaces, tmpdir, userInfo } from "node:os";
 import { basename, dirname, join } from "node:path";
 import { holdersOfPort, type PortHolder } from "../net/port-holders.ts";
 
@@ -49,6 +49,21 @@ export class LocalSystem {
     return found.some(
       ({ address }) => address.startsWith("127.") || own.some((each) => each.address === address),
     );
+  }
+
+  /** Returns the words by which another operator can find this process. */
+  processName(): string {
+    return `${userInfo().username}@${hostname()}, process ${process.pid}`;
+  }
+
+  /** Calls `action` with a directory for this user alone, which is removed afterwards. */
+  withScratch<T>(action: (directory: string) => T): T {
+    const directory = fs.mkdtempSync(join(tmpdir(), "dkv-"));
+    try {
+      return action(directory);
+    } finally {
+      fs.rmSync(directory, { recursive: true });
+    }
   }
 
   makeSecret(): string {

@@ -1,6 +1,8 @@
 /** The options by which every tool that talks to a server is told where it is. */
 import { resolve } from "node:path";
 import { type Command, InvalidArgumentError, Option } from "commander";
+import { connectionOf } from "../apply/folder/folder-connection.ts";
+import { readFolder } from "../apply/folder/folder-store.ts";
 import type { ToolEnvironment } from "../environment.ts";
 import { ToolError } from "../tool-error.ts";
 import type { ClientOptions, ServerAddress } from "./resp-client.ts";
@@ -48,6 +50,10 @@ export function addConnectionOptions(command: Command): Command {
     "-u, --uri <uri>",
     "redis://user:password@host:port/database, instead of host and port; rediss:// for TLS",
   );
+  const folder = new Option(
+    "--folder <folder>",
+    "take hosts, password and CA from this folder of `cluster init`",
+  );
   command
     .helpOption("--help", "show this help")
     .addOption(host.default(HOSTS, HOSTS[0]).argParser(several(HOSTS, (text) => text)))
@@ -55,8 +61,26 @@ export function addConnectionOptions(command: Command): Command {
     .option("-s, --socket <path>", "its Unix socket, instead of host and port")
     .addOption(uri.conflicts(["host", "port", "socket"]))
     .option("--user <name>", "the user; default: default")
-    .option("-a, --password <password>", "password; better in the environment, as DKV_CLI_AUTH");
+    .option("-a, --password <password>", "password; better in the environment, as DKV_CLI_AUTH")
+    .addOption(folder.conflicts(["socket", "uri"]))
+    .hook("preAction", takeFromFolder);
   return addTlsOptions(command);
+}
+
+/** Sets the options that the command line has left open. The password stays that of `--user`, if one is named. */
+function takeFromFolder(command: Command): void {
+  const { folder, user } = command.opts<{ folder?: string; user?: string }>();
+  if (folder === undefined) return;
+  const isGiven = (name: string) => command.getOptionValueSource(name) === "cli";
+  const found = connectionOf(readFolder(folder));
+  const isOnePort = isGiven("host") || new Set(found.port).size === 1;
+  const values = {
+    ...found,
+    port: isOnePort ? found.port.slice(0, 1) : found.port,
+    password: user === undefined ? found.password : undefined,
+  };
+  for (const [name, value] of Object.entries(values))
+    if (!isGiven(name)) command.setOptionValueWithSource(name, value, "config");
 }
 
 /** Empty texts stand for parts that the URI does not have. The error never shows the URI, which may have a password. */

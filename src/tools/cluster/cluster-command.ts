@@ -2,6 +2,7 @@
 
 import { Command } from "commander";
 import type { Finding } from "../../health/rule.ts";
+import { addApplyCommand } from "../apply/apply-command.ts";
 import {
   addConnectionOptions,
   type ConnectionFlags,
@@ -55,6 +56,7 @@ Exit status: 0 done, 1 the cluster does not serve all slots or refuses, 2 no nod
 
 Examples:
   ${command} cluster init db1 db2 db3
+  ${command} cluster apply --package dist/dkv.deb
   ${command} cluster status -p 7000
   ${command} cluster status -p 7000 --json | jq '.sets[].nodes[] | select(.role == "writer")'
   ${command} cluster check -p 7000 --wait 5m
@@ -72,6 +74,7 @@ Examples:
   addRecoverCommand(cluster, environment, keep);
   addMendCommand(cluster, environment, keep);
   addSetupCommands(cluster, environment);
+  addApplyCommand(cluster, environment);
   return cluster;
 }
 

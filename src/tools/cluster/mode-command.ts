@@ -51,9 +51,8 @@ Examples:
       const obstacles = obstaclesOf(picture);
       const current = picture.mode;
       if (wanted !== undefined && wanted !== current) {
-        if (wanted === "sharded" && flags.force !== true) refuseObstacles(picture, obstacles);
-        if (wanted === "sharded") await checkRules(camera, picture, flags, environment);
-        await change(camera, picture, wanted);
+        if (wanted === "sharded") await requireShardable(camera, picture, flags, environment);
+        await changeMode(camera, picture, wanted);
       }
       const json = JSON.stringify({ mode: wanted ?? current, ...obstacles }, null, 2);
       stdout.write(`${flags.json === true ? json : report(picture, wanted, obstacles)}\n`);
@@ -100,11 +99,22 @@ function refuseObstacles(picture: ClusterPicture, obstacles: Obstacles): void {
   });
 }
 
+/** Throws ToolError if clients or rules of time series need a plain cluster, unless the change is forced. */
+export async function requireShardable(
+  camera: ClusterCamera,
+  picture: ClusterPicture,
+  flags: Pick<ModeFlags, "force">,
+  environment: ToolEnvironment,
+): Promise<void> {
+  if (flags.force !== true) refuseObstacles(picture, obstaclesOf(picture));
+  await checkRules(camera, picture, flags, environment);
+}
+
 /** Refuses the change if it would stop rules. With --force it only names them. */
 async function checkRules(
   camera: ClusterCamera,
   { sets: [set] }: ClusterPicture,
-  { force }: ModeFlags,
+  { force }: Pick<ModeFlags, "force">,
   { stderr }: ToolEnvironment,
 ): Promise<void> {
   const writer = set && writerOf(set);
@@ -124,7 +134,11 @@ async function checkRules(
   stderr.write(`${text}\n`);
 }
 
-async function change(camera: ClusterCamera, picture: ClusterPicture, mode: string): Promise<void> {
+export async function changeMode(
+  camera: ClusterCamera,
+  picture: ClusterPicture,
+  mode: string,
+): Promise<void> {
   const words = ["CLUSTER", "MODE", mode.toUpperCase()];
   const writer = picture.sets.length === 1 ? writerOf(picture.sets[0]!) : undefined;
   const older = allNodes(picture).find(({ info }) => info.size > 0 && !info.has("cluster_mode"));

@@ -2,11 +2,13 @@
  * `cluster init`: writes a new folder, whole or not at all, for its user alone.
  *
  *     password, backup.key, ca.pem, ca.key      for the operator; no machine gets ca.key
- *     <host>/                                   for `cluster install`
+ *     <host>/                                   for `cluster apply`, or `cluster install` on that machine
  */
 import { isIP, isIPv6 } from "node:net";
 import { join } from "node:path";
+import { utf8BytesOf } from "../../base/disk/text-file.ts";
 import type { LocalSystem } from "../../base/process/local-system.ts";
+import { counted } from "../../base/text/figures.ts";
 import { shellWord } from "../../base/text/typed-words.ts";
 import { Config } from "../../config/config.ts";
 import { ToolError } from "../tool-error.ts";
@@ -36,7 +38,8 @@ function normalizeHost(host: string): string {
   return new URL(`http://[${host}]`).hostname.slice(1, -1);
 }
 
-function checkHosts({ hosts, zones }: SetupPlan): void {
+/** Throws ToolError. */
+export function checkHosts({ hosts, zones }: Pick<SetupPlan, "hosts" | "zones">): void {
   for (const host of hosts) {
     if ((isIP(host) === 0 && !HOST_NAME.test(host)) || LOCAL_HOST.test(normalizeHost(host)))
       throw new ToolError(`other machines cannot reach '${host}'`, {
@@ -44,9 +47,12 @@ function checkHosts({ hosts, zones }: SetupPlan): void {
       });
   }
   if (new Set(hosts.map(normalizeHost)).size < hosts.length)
-    throw new ToolError("a host is named twice", { hint: "Name three different machines." });
+    throw new ToolError("a host is named twice", { hint: "Name different machines." });
   if (zones !== undefined && (zones.length !== hosts.length || zones.includes("")))
-    throw new ToolError("--zones needs three names", { hint: "Give one for each host: a,b,c." });
+    throw new ToolError(
+      `--zones needs ${hosts.length === 3 ? "three names" : counted(hosts.length, "name")}`,
+      { hint: "Give one for each host: a,b,c." },
+    );
 }
 
 function checkDirectives({ hosts, zones, backupTo }: SetupPlan): void {
@@ -89,19 +95,40 @@ function writeCertificates(plan: SetupPlan, system: LocalSystem): void {
   const trusted = system.read(`${authority}.pem`);
   for (const host of plan.hosts) {
     const folder = join(plan.out, host);
-    const name = `${isIP(host) === 0 ? "DNS" : "IP"}:${host}`;
-    makeCertificate(system, join(folder, "node"), [
-      ...["-subj", "/CN=dkv-node", "-CA", `${authority}.pem`, "-CAkey", `${authority}.key`],
-      ...["-addext", "basicConstraints=CA:FALSE"],
-      ...["-addext", "extendedKeyUsage=serverAuth,clientAuth"],
-      ...["-addext", `subjectAltName=${name},DNS:localhost,IP:127.0.0.1`],
-    ]);
+    makeNodeCertificate(system, join(folder, "node"), authority, host);
     system.create(join(folder, "ca.pem"), trusted);
     if (plan.zookeeper !== undefined) continue;
     const identity = ["node.key", "node.pem"].map((file) => system.read(join(folder, file)));
     system.create(join(folder, "zookeeper.pem"), Buffer.concat(identity));
     system.create(join(folder, "zookeeper-ca.pem"), trusted);
   }
+}
+
+/** `authority` is the stem of the CA's files. */
+function makeNodeCertificate(system: LocalSystem, stem: string, authority: string, host: string) {
+  const name = `${isIP(host) === 0 ? "DNS" : "IP"}:${host}`;
+  makeCertificate(system, stem, [
+    ...["-subj", "/CN=dkv-node", "-CA", `${authority}.pem`, "-CAkey", `${authority}.key`],
+    ...["-addext", "basicConstraints=CA:FALSE"],
+    ...["-addext", "extendedKeyUsage=serverAuth,clientAuth"],
+    ...["-addext", `subjectAltName=${name},DNS:localhost,IP:127.0.0.1`],
+  ]);
+}
+
+interface KeyPair {
+  readonly certificate: Buffer;
+  readonly key: Buffer;
+}
+
+/** Returns a new certificate for a machine, and leaves no file. The first certificate of `authority` signs. Throws ToolError. */
+export function signCertificate(system: LocalSystem, authority: KeyPair, host: string): KeyPair {
+  return system.withScratch((scratch) => {
+    system.create(join(scratch, "ca.pem"), utf8BytesOf(authority.certificate));
+    system.create(join(scratch, "ca.key"), utf8BytesOf(authority.key));
+    makeNodeCertificate(system, join(scratch, "node"), join(scratch, "ca"), host);
+    const read = (name: string) => system.read(join(scratch, name));
+    return { certificate: read("node.pem"), key: read("node.key") };
+  });
 }
 
 /** Writes `stem`.key and `stem`.pem. */
@@ -133,11 +160,11 @@ Open these TCP ports:
   for operators           ${PORTS.http} (metrics, probes, console)
   between the three only  ${PORTS.peer}${zookeeper === undefined ? zookeeperPorts : ""}
 
-Install dkv.deb on each machine, copy its folder there, and run:
-${hosts.map((host) => `  on ${host}: sudo dkv cluster install ${host}`).join("\n")}
+Then set the machines up, through ssh:
+  ${command} cluster apply ${shellWord(out)} --package dkv.deb
+  ${command} cluster status --folder ${shellWord(out)}
 
-Then:
-  export DKV_CLI_AUTH=$(cat ${shellWord(join(out, "password"))})
-  ${command} cluster check --wait 5m -h ${hosts.join(",")}${tls ? ` --tls --cacert ${shellWord(join(out, "ca.pem"))}` : ""}
+Without ssh, install dkv.deb on each machine, copy its folder there, and run:
+${hosts.map((host) => `  on ${host}: sudo dkv cluster install ${host}`).join("\n")}
 ${notes.map((note) => `\n${note}\n`).join("")}`;
 }

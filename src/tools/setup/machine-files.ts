@@ -43,14 +43,14 @@ export interface SetupPlan {
   readonly zookeeper?: string;
   readonly backupTo?: string;
   /** One for each host. */
-  readonly zones?: readonly string[];
+  readonly zones?: readonly string[] | undefined;
 }
 
 const withPort = (host: string, port: number) => `${isIPv6(host) ? `[${host}]` : host}:${port}`;
 
 /** Operators edit the settings, so no checksum can show that a copy is whole. The first line announces a last one instead. */
 const FIRST_LINE = "# Written by dkv cluster init. Keep the line that marks the end.";
-const LAST_LINE = "# End of the generated settings.";
+export const LAST_LINE = "# End of the generated settings.";
 
 const framed = (settings: string) => `${FIRST_LINE}\n${settings}${LAST_LINE}\n`;
 

@@ -1,14 +1,15 @@
 /** `cluster init` and `cluster install`: their options and help. */
 import { type Command, InvalidArgumentError } from "commander";
 import { StartupError } from "../../base/errors.ts";
-import type { ToolEnvironment } from "../environment.ts";
+import type { SiteEnvironment } from "../apply/real-site.ts";
+import { type UpdateFlags, updateMachine } from "../apply/update-machine.ts";
 import { ToolError } from "../tool-error.ts";
 import { initCluster, stepsAfterInit } from "./init-cluster.ts";
 import { installMachine } from "./install-machine.ts";
 import { PLACES, type SetupPlan } from "./machine-files.ts";
 import type { MachineChecker } from "./machine-findings.ts";
 
-export interface SetupEnvironment extends ToolEnvironment, MachineChecker {
+export interface SetupEnvironment extends SiteEnvironment, MachineChecker {
   /** Throws StartupError if this value of `zookeeper` is not fit for a new cluster. */
   checkZookeeperAddress(address: string): void;
 }
@@ -46,7 +47,7 @@ function addInit(cluster: Command, environment: SetupEnvironment): void {
     .addHelpText(
       "after",
       `
-It connects to nothing and overwrites nothing. Each machine gets a folder for \`cluster install\`.
+It connects to nothing and overwrites nothing. \`cluster apply\` then sets the machines up.
 Exit status: 0 written, 2 nothing was written.
 
 Examples:
@@ -69,18 +70,31 @@ function addInstall(cluster: Command, environment: SetupEnvironment): void {
     .description("Installs this machine's folder of `cluster init`, and starts dkv and ZooKeeper.")
     .argument("<folder>", "the folder that is named after this machine")
     .option("--no-address-check", "accept a host that is no address of this machine, as behind NAT")
+    .option(
+      "--update",
+      "also replace files that differ, and restart their services, as `cluster apply` does",
+    )
+    .option("--package <file>", "with --update: also install this dkv.deb")
+    .option("--dry-run", "with --update: only print the steps")
     .addHelpText(
       "after",
       `
-It needs root, systemd and dkv's Debian package. It overwrites nothing, and can be repeated.
+It needs root, systemd and dkv's Debian package. It can be repeated, and without --update it overwrites nothing.
 It first runs \`cluster check --local\` on the folder, and refuses what would keep a service or the backup from starting.
-Exit status: 0 the services are starting, 1 systemctl has failed, 2 the folder is not installed.
+--update keeps the former files, and its last line begins with Changed or Unchanged. It does not look at the cluster:
+update one machine at a time, between \`cluster check --without\` and \`cluster check --wait\`.
+Exit status: 0 the services are starting, 1 systemctl or a step has failed, 2 the folder is not installed.
 
-Example:
-  sudo dkv cluster install db1`,
+Examples:
+  sudo dkv cluster install db1
+  sudo dkv cluster install --update db1 --package dkv.deb`,
     )
-    .action((folder: string, { addressCheck }: { addressCheck: boolean }) =>
+    .action((folder: string, flags: UpdateFlags & { update?: boolean }) =>
       explainFailure(async () => {
+        if (flags.update === true) return await updateMachine(folder, flags, environment);
+        if (flags.package !== undefined || flags.dryRun === true)
+          throw new ToolError("--package and --dry-run need --update", { hint: "Add it." });
+        const { addressCheck } = flags;
         environment.stdout.write(await installMachine({ folder, addressCheck }, environment));
       }),
     );

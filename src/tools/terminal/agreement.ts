@@ -8,6 +8,23 @@ export function canAsk({ stdin, stdout }: Terminal): boolean {
   return stdin.isTTY === true && stdout.isTTY === true;
 }
 
+/** Reads a line without showing it. Returns undefined at Ctrl-C or the end of the input. REQUIRES: `stdin` is a terminal. */
+export async function askSecret(
+  { stdin, stderr }: Pick<ToolEnvironment, "stdin" | "stderr">,
+  question: string,
+): Promise<string | undefined> {
+  // Without an output, readline echoes nothing.
+  const lines = readline.createInterface({ input: stdin, terminal: true, historySize: 0 });
+  stderr.write(question);
+  try {
+    for await (const line of lines) return line;
+    return undefined;
+  } finally {
+    lines.close();
+    stderr.write("\n");
+  }
+}
+
 /** Returns true if the answer is yes. */
 export async function askAgreement(
   { stdin, stdout }: Terminal,

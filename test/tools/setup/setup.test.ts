@@ -113,9 +113,9 @@ describe("cluster init", () => {
 
   test("prints a command that a shell can run, whatever the folder's name", async () => {
     out = join(scratch, "Zoë's $new cluster");
-    const [line] = /export .*/.exec((await init(...HOSTS)).text)!;
-    const { stdout } = Bun.spawnSync(["sh", "-c", `${line}; echo $DKV_CLI_AUTH`]);
-    expect(`${stdout}`).toBe(read("password"));
+    const [line] = /dkv cluster apply .*/.exec((await init(...HOSTS)).text)!;
+    const { stdout } = Bun.spawnSync(["sh", "-c", `dkv() { printf %s "$3"; }; ${line}`]);
+    expect(`${stdout}`).toBe(out);
   });
 
   test("begins zoo.cfg with a comment, since ZooKeeper loses a line with a byte order mark", async () => {
@@ -140,7 +140,7 @@ describe("cluster init", () => {
   test.skipIf(!HAS_OPENSSL)(
     "--tls certifies each host, and leaves no port in plaintext",
     async () => {
-      expect(await init(...HOSTS, "--tls")).toEqual(ending(0, "--tls --cacert"));
+      expect(await init(...HOSTS, "--tls")).toEqual(ending(0, "cluster apply"));
       const authority = new X509Certificate(read("ca.pem"));
       for (const host of HOSTS) {
         const own = new X509Certificate(read(host, "node.pem"));

@@ -32,7 +32,7 @@ interface CheckFlags extends ConnectionFlags {
   readonly bundle?: string;
 }
 
-function durationArgument(text: string): number {
+export function durationArgument(text: string): number {
   const ms = parseDuration(text);
   if (ms === undefined) throw new InvalidArgumentError("It must be a time such as 30s or 5m.");
   return ms;
@@ -58,7 +58,7 @@ export function addCheckCommand(
       new Option(
         "--local [folder]",
         "instead check this machine's files, ports and mounts: as installed, or with its folder of `cluster init`",
-      ).conflicts(["wait", "without", "host", "port", "socket", "uri"]),
+      ).conflicts(["wait", "without", "host", "port", "socket", "uri", "folder"]),
     )
     .option(
       "--bundle <file>",

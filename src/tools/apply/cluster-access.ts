@@ -1,0 +1,141 @@
+/** The running cluster, as a procedure sees it from the operator's machine: through its clients' port. */
+import { addressOf } from "../../base/text/typed-words.ts";
+import { addressesOf, clientOptions } from "../client/connection-options.ts";
+import { judge } from "../cluster/check/verdict.ts";
+import { writerOf } from "../cluster/cluster-names.ts";
+import { askedNodes, ClusterCamera, type ClusterPicture } from "../cluster/cluster-picture.ts";
+import { changeMode, requireShardable } from "../cluster/mode-command.ts";
+import { failOver } from "../cluster/operator-actions.ts";
+import type { ToolEnvironment } from "../environment.ts";
+import { ToolError } from "../tool-error.ts";
+import type { ClusterFolder } from "./folder/cluster-folder.ts";
+import { connectionOf } from "./folder/folder-connection.ts";
+
+const HANDOVER_MS = 30_000;
+
+export interface SeenNode {
+  readonly id: string;
+  /** host:port, as MachineFolder.address. */
+  readonly address: string;
+  readonly isPrimary: boolean;
+  /** It answers, and its set counts on it. */
+  readonly isHealthy: boolean;
+  /** Empty if it has not answered. */
+  readonly info: ReadonlyMap<string, string>;
+}
+
+export interface ClusterState {
+  /** All slots have a primary. */
+  readonly isServing: boolean;
+  /** Undefined if no node answers. */
+  readonly mode: "plain" | "sharded" | undefined;
+  readonly nodes: readonly SeenNode[];
+  /** Why no node answers. */
+  readonly problem?: string;
+}
+
+export interface CheckObstacle {
+  /** The name of a finding. Undefined for any other reason. */
+  readonly finding?: string;
+  readonly text: string;
+  readonly advice?: string;
+}
+
+export interface ClusterAccess {
+  look(): Promise<ClusterState>;
+  /** One round of `cluster check`, or of `--without` this host. Returns nothing if it passes. */
+  check(without?: string): Promise<readonly CheckObstacle[]>;
+  /** Makes a replica the primary, if the node at this address is one. Returns the successor's address. Throws ToolError. */
+  handOver(address: string): Promise<string | undefined>;
+  /** Throws ToolError if clients use commands that a sharded cluster refuses. */
+  requireShardable(): Promise<void>;
+  shard(): Promise<void>;
+  close(): void;
+}
+
+function stateOf(picture: ClusterPicture): ClusterState {
+  const primaries = picture.sets.map((set) => writerOf(set)?.id);
+  const nodes = askedNodes(picture).map((node) => ({
+    id: node.id,
+    address: addressOf(node),
+    isPrimary: primaries.includes(node.id),
+    isHealthy: node.health === "online" && node.info.size > 0,
+    info: node.info,
+  }));
+  return { isServing: picture.isOk, mode: picture.mode, nodes };
+}
+
+export class RunningCluster implements ClusterAccess {
+  readonly #folder: ClusterFolder;
+  readonly #environment: ToolEnvironment;
+  #opened: ClusterCamera | undefined;
+
+  constructor(folder: ClusterFolder, environment: ToolEnvironment) {
+    this.#folder = folder;
+    this.#environment = environment;
+  }
+
+  get #camera(): ClusterCamera {
+    if (this.#opened !== undefined) return this.#opened;
+    const flags = connectionOf(this.#folder);
+    this.#opened = new ClusterCamera(addressesOf(flags), clientOptions(flags, this.#environment));
+    return this.#opened;
+  }
+
+  async look(): Promise<ClusterState> {
+    const camera = this.#camera;
+    try {
+      return stateOf(await camera.take());
+    } catch (error) {
+      if (!(error instanceof ToolError)) throw error;
+      return { isServing: false, mode: undefined, nodes: [], problem: error.message };
+    }
+  }
+
+  async check(without?: string): Promise<CheckObstacle[]> {
+    try {
+      const { findings, objections } = await judge(this.#camera, without, this.#environment.clock);
+      const failing = findings.filter(({ failsCheck }) => failsCheck);
+      return [
+        ...failing.map(({ name, title, advice }) => ({ finding: name, text: title, advice })),
+        ...objections.map((text) => ({ text })),
+      ];
+    } catch (error) {
+      if (!(error instanceof ToolError)) throw error;
+      return [{ text: error.message }];
+    }
+  }
+
+  async handOver(address: string): Promise<string | undefined> {
+    const { sets } = await this.#camera.take();
+    const set = sets.find((each) => {
+      const writer = writerOf(each);
+      return writer !== undefined && addressOf(writer) === address;
+    });
+    // A priority of 0 means last.
+    const rank = (info: ReadonlyMap<string, string>) =>
+      Number(info.get("slave_priority")) || 2 ** 31;
+    const [successor] = (set?.nodes ?? [])
+      .filter(
+        ({ role, kind, isReachable }) => role === "replica" && kind === "member" && isReachable,
+      )
+      .sort((a, b) => rank(a.info) - rank(b.info) || (a.lagFrames ?? 0) - (b.lagFrames ?? 0));
+    if (successor === undefined) return undefined;
+    const options = { environment: this.#environment, timeoutMs: HANDOVER_MS };
+    await failOver(this.#camera, successor.id, options);
+    return addressOf(successor);
+  }
+
+  async requireShardable(): Promise<void> {
+    await requireShardable(this.#camera, await this.#camera.take(), {}, this.#environment);
+  }
+
+  async shard(): Promise<void> {
+    const picture = await this.#camera.take();
+    if (picture.mode !== "sharded") await changeMode(this.#camera, picture, "sharded");
+  }
+
+  close(): void {
+    this.#opened?.close();
+  }
+}

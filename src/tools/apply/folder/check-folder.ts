@@ -1,0 +1,82 @@
+/** Finds the mistakes in a folder that show without a machine, and names their file and line. */
+import { join } from "node:path";
+import { StartupError } from "../../../base/errors.ts";
+import { lookUp } from "../../../config/catalogue.ts";
+import { Config } from "../../../config/config.ts";
+import { isCutShort, ZOOKEEPER_FILES } from "../../setup/machine-files.ts";
+import { ToolError } from "../../tool-error.ts";
+import type { Site } from "../procedure.ts";
+import type { ClusterFolder, MachineFolder } from "./cluster-folder.ts";
+
+/** Nodes that differ in one of these cannot work together. */
+const SHARED = ["cluster-secret", "cluster-slot-hash"];
+const hint = "No machine was changed. Correct that, and run this command again.";
+
+function refuse(problem: string): never {
+  throw new ToolError(problem, { hint });
+}
+
+function checkDirectives({ settings }: MachineFolder): void {
+  settings.requireReadable();
+  // A stray line may be a pasted secret, so it is not shown.
+  const stray = settings.lines.find(({ name, args }) => args.length === 0 && !lookUp(name));
+  if (stray !== undefined) refuse(`${stray.place}: this line is no directive`);
+  try {
+    Config.of(settings.lines);
+  } catch (error) {
+    if (!(error instanceof StartupError)) throw error;
+    const layout = /^FATAL.*\nReading the configuration, at (.*)\n>>> (.*)\n/;
+    refuse(error.message.replace(layout, "$1: $2: "));
+  }
+}
+
+/** Throws ToolError. */
+export async function checkMachineFolder(
+  machine: MachineFolder,
+  site: Pick<Site, "checkZooCfg">,
+): Promise<void> {
+  const { path, files, services } = machine;
+  for (const [name, content] of files) {
+    if (isCutShort(name, `${content}`))
+      refuse(
+        `${join(path, name)}:${`${content}`.split("\n").length}: the file is cut short, or has lost the line that marks its end`,
+      );
+    if (!services.some((service) => service.reads(name)))
+      refuse(`${path} has ${name}, but no ${ZOOKEEPER_FILES.has(name) ? "zoo.cfg" : "dkv.conf"}`);
+  }
+  checkDirectives(machine);
+  const zooCfg = files.get("zoo.cfg");
+  if (zooCfg === undefined) return;
+  await site.checkZooCfg(join(path, "zoo.cfg"), zooCfg);
+  const id = `${files.get("myid") ?? ""}`.split("\n")[0]!;
+  if (!/^\d+$/.test(id)) refuse(`${join(path, "myid")}:1: the server's number is missing`);
+}
+
+/** A copy of a machine's folder would start a second server under the same name. */
+function checkDistinct(machines: readonly MachineFolder[]): void {
+  const twinOf = (machine: MachineFolder, keyOf: (each: MachineFolder) => string | undefined) =>
+    machines
+      .slice(0, machines.indexOf(machine))
+      .find((other) => keyOf(other) !== undefined && keyOf(other) === keyOf(machine));
+  for (const machine of machines) {
+    const node = twinOf(machine, (each) => each.service("node") && each.address);
+    const place = machine.settings.lineOf("cluster-announce-ip")?.place ?? machine.path;
+    if (node !== undefined) refuse(`${place}: ${node.path} has the address ${node.address}, too`);
+    const server = twinOf(machine, ({ files }) => files.get("myid")?.toString().trim());
+    if (server !== undefined) refuse(`${machine.path}/myid:1: ${server.path} has this number, too`);
+  }
+}
+
+/** Throws ToolError. */
+export async function checkFolder(folder: ClusterFolder, site: Site): Promise<void> {
+  for (const machine of folder.machines) await checkMachineFolder(machine, site);
+  checkDistinct(folder.machines);
+  const [first, ...others] = folder.machinesWith("node");
+  if (first === undefined) refuse(`no machine in ${folder.path} has a dkv.conf`);
+  for (const directive of SHARED) {
+    const other = others.find((it) => it.settings.get(directive) !== first.settings.get(directive));
+    if (other === undefined) continue;
+    const places = [first, other].map((it) => it.settings.lineOf(directive)?.place ?? it.path);
+    refuse(`${places.join(", ")}: the machines differ in ${directive}`);
+  }
+}

@@ -1,0 +1,149 @@
+/**
+ * The folder of `cluster init`, as a value. folder-store.ts reads and stores it.
+ *
+ *     password, backup.key, ca.pem, ca.key      for the operator
+ *     state.json                                what has happened to the cluster (FolderRecord)
+ *     <host>/                                   a machine's files
+ */
+import { join, resolve } from "node:path";
+import { z } from "zod";
+import { decodeText } from "../../../base/disk/text-file.ts";
+import { addressOf } from "../../../base/text/typed-words.ts";
+import { readProperties } from "../../setup/java-properties.ts";
+import { PLACES, PORTS } from "../../setup/machine-files.ts";
+import { ToolError } from "../../tool-error.ts";
+import { type MachineService, SERVICES } from "./services.ts";
+import { FolderSettings } from "./settings-text.ts";
+
+/** Contents by name, or by path within the cluster's folder. */
+export type FileSet = ReadonlyMap<string, Buffer>;
+
+/** By path within the cluster's folder. Undefined removes the file. */
+export type FolderEdits = Iterable<readonly [path: string, content: string | Buffer | undefined]>;
+
+export const RECORD_FILE = "state.json";
+
+/** Fields of later versions are kept. */
+const recordSchema = z.looseObject({
+  /** `beginning`: the first set-up has started. `begun`: the cluster has served. A folder of 0.12.0 or earlier has neither. */
+  cluster: z.enum(["beginning", "begun"]).optional(),
+});
+
+export type FolderRecord = z.infer<typeof recordSchema>;
+
+export class MachineFolder {
+  /** The name of its folder, which SSH gets. */
+  readonly host: string;
+  readonly path: string;
+  readonly files: FileSet;
+  /** Those of dkv.conf and its includes. */
+  readonly settings: FolderSettings;
+  /** In the order of their start. */
+  readonly services: readonly MachineService[];
+
+  constructor(host: string, path: string, files: FileSet) {
+    this.host = host;
+    this.path = path;
+    this.files = files;
+    this.settings = new FolderSettings(path, files, "dkv.conf");
+    const directories: Partial<Record<MachineService["kind"], string>> = {
+      node: resolve(PLACES.home, this.settings.get("dir") ?? PLACES.data),
+      zookeeper: this.zookeeperSetting("dataDir") ?? PLACES.zookeeperData,
+    };
+    this.services = SERVICES.filter(({ settingsFile }) => files.has(settingsFile)).map((each) => ({
+      ...each,
+      dataDirectory: directories[each.kind],
+    }));
+  }
+
+  service(kind: MachineService["kind"]): MachineService | undefined {
+    return this.services.find((each) => each.kind === kind);
+  }
+
+  zookeeperSetting(key: string): string | undefined {
+    const lines = readProperties(this.files.get("zoo.cfg") ?? Buffer.alloc(0));
+    return lines.findLast((line) => line.key === key)?.value;
+  }
+
+  /** Where clients reach its node. */
+  get endpoint(): { host: string; port: number; isTls: boolean } {
+    const tlsPort = Number(this.settings.get("tls-port") ?? 0);
+    return {
+      host: this.settings.get("cluster-announce-ip") || this.host,
+      port: tlsPort || Number(this.settings.get("port") ?? PORTS.client),
+      isTls: tlsPort > 0,
+    };
+  }
+
+  get address(): string {
+    return addressOf(this.endpoint);
+  }
+
+  /** Undefined without a backup, and with one in S3. */
+  get backupDirectory(): string | undefined {
+    const place = this.settings.get("backup-to")?.replace(/^file:(\/\/)?/i, "");
+    return place?.startsWith("/") === true ? place.replace(/(?<=.)\/+$/, "") : undefined;
+  }
+}
+
+export class ClusterFolder {
+  readonly path: string;
+  readonly files: FileSet;
+  /** In the order of their names. */
+  readonly machines: readonly MachineFolder[];
+  readonly record: FolderRecord;
+
+  /** Throws ToolError. */
+  constructor(path: string, files: FileSet) {
+    this.path = path;
+    this.files = files;
+    const inFolders = [...files].filter(([name]) => name.includes("/"));
+    this.machines = [...Map.groupBy(inFolders, ([name]) => name.split("/")[0]!)]
+      .map(([host, own]) => {
+        const named = own.map(([name, content]) => [name.slice(host.length + 1), content] as const);
+        return new MachineFolder(host, join(path, host), new Map(named));
+      })
+      .sort((a, b) => a.host.localeCompare(b.host, "en", { numeric: true }));
+    this.record = this.#readRecord();
+  }
+
+  #readRecord(): FolderRecord {
+    try {
+      return recordSchema.parse(JSON.parse(this.text(RECORD_FILE) ?? "{}"));
+    } catch (cause) {
+      throw new ToolError(`${join(this.path, RECORD_FILE)} is damaged`, {
+        hint: 'Put back a copy. For a cluster that has served, {"cluster":"begun"} is enough.',
+        cause,
+      });
+    }
+  }
+
+  machine(host: string): MachineFolder | undefined {
+    return this.machines.find((each) => each.host === host);
+  }
+
+  /** The machines that have a service of this kind. */
+  machinesWith(kind: MachineService["kind"]): MachineFolder[] {
+    return this.machines.filter((each) => each.service(kind) !== undefined);
+  }
+
+  text(path: string): string | undefined {
+    const content = this.files.get(path);
+    return content && decodeText(content);
+  }
+
+  /** Returns an edited copy, in memory. */
+  with(edits: FolderEdits): ClusterFolder {
+    const files = new Map(this.files);
+    for (const [path, content] of edits) {
+      if (content === undefined) files.delete(path);
+      else files.set(path, Buffer.from(content));
+    }
+    return new ClusterFolder(this.path, files);
+  }
+
+  withRecord(fields: FolderRecord): ClusterFolder {
+    const record = { ...this.record, ...fields };
+    return this.with([[RECORD_FILE, `${JSON.stringify(record, null, 2)}\n`]]);
+  }
+}

@@ -1,0 +1,146 @@
+/** The steps that change one machine. `cluster apply` runs them through SSH, and `cluster install --update` on the machine itself. */
+import { FORMATS, formatOfVersion } from "../../base/record/formats.ts";
+import { endsStart, findingText } from "../setup/machine-findings.ts";
+import { EXIT_FAILED, ToolError } from "../tool-error.ts";
+import type { MachineFolder } from "./folder/cluster-folder.ts";
+import type { MachineService } from "./folder/services.ts";
+import { FolderSettings } from "./folder/settings-text.ts";
+import type { DebianPackage } from "./machine/debian-package.ts";
+import type { MachineSession, MachineState } from "./machine/machine-session.ts";
+import { type MachineChange, type ServiceChange, updateOf } from "./machine-change.ts";
+import type { ProcedureContext, RunFlags, Site, Step } from "./procedure.ts";
+
+/** The part of a ProcedureContext that needs no cluster. */
+export interface MachineContext extends Pick<ProcedureContext, "sessions" | "debian"> {
+  readonly site: Pick<Site, "say">;
+  readonly flags: Pick<RunFlags, "despite">;
+}
+
+export const sessionOf = ({ sessions }: MachineContext, { host }: MachineFolder): MachineSession =>
+  sessions.get(host)!;
+
+export const installedSettings = ({ files }: MachineState) =>
+  new FolderSettings("", files, "dkv.conf");
+
+/** Throws ToolError if the package cannot read a directory of this format. */
+export function requireFormat({ version }: DebianPackage, host: string, format = 0): void {
+  if (format <= formatOfVersion(version)) return;
+  const since = FORMATS.find((row) => row.format === format)?.since;
+  // This program does not know which later versions read a format beyond its own.
+  if (since === undefined && Bun.semver.order(version, FORMATS.at(-1)!.since) > 0) return;
+  throw new ToolError(
+    `the data on ${host} has format ${format}, and dkv ${version} reads only up to ${formatOfVersion(version)}`,
+    {
+      hint: `Take ${since ?? "a later version"}${since ? " or later" : ""}. The only way further back is to export the data, and import it.`,
+    },
+  );
+}
+
+/** Throws ToolError if the machine would have no dkv that can run. */
+export function requireProgram(
+  { debian }: MachineContext,
+  host: string,
+  state: MachineState,
+): void {
+  if (debian === undefined && state.version === undefined)
+    throw new ToolError(`${host} has no dkv`, {
+      hint: "Add --package dkv.deb, which npm run build makes.",
+    });
+  if (debian === undefined) return;
+  if (debian.architecture !== state.architecture)
+    throw new ToolError(
+      `the package is for ${debian.architecture}, and ${host} is ${state.architecture}`,
+      {
+        hint: "Build it on a machine of that kind.",
+      },
+    );
+  for (const { format } of state.services.values()) requireFormat(debian, host, format);
+}
+
+export function packageSteps(
+  context: MachineContext,
+  { machine, state, needsPackage }: MachineChange,
+): Step[] {
+  if (!needsPackage) return [];
+  const debian = context.debian!;
+  const former = state.version === debian.version ? "another build" : state.version;
+  const run = async () => {
+    const session = sessionOf(context, machine);
+    // A command may have raised the format since the plan.
+    for (const service of machine.services)
+      requireFormat(debian, machine.host, (await session.observeService(machine, service)).format);
+    await session.installPackage(debian, machine);
+  };
+  return [
+    {
+      title: `${machine.host}: install dkv ${debian.version}${former ? ` in place of ${former}` : ""}`,
+      run,
+    },
+  ];
+}
+
+/** Returns the steps up to `check --local`. They install the package only on a machine that has none. */
+export function checkSteps(context: MachineContext, change: MachineChange): Step[] {
+  const { machine, state, needsPackage, services } = change;
+  if (!needsPackage && services.every(({ files }) => files.size === 0)) return [];
+  const session = sessionOf(context, machine);
+  const isNew = state.version === undefined;
+  const backup = machine.backupDirectory;
+  const isBackupNew =
+    isNew || installedSettings(state).get("backup-to") !== machine.settings.get("backup-to");
+  const steps = isNew ? packageSteps(context, change) : [];
+  if (backup !== undefined && isBackupNew)
+    steps.push({
+      title: `${machine.host}: let dkv write ${backup}`,
+      run: () => session.prepareBackup(backup),
+    });
+  const run = async () => {
+    const findings = await session.checkFiles(
+      machine,
+      needsPackage && !isNew ? context.debian : undefined,
+    );
+    const obstacles = findings.filter(
+      (each) => endsStart(each) && !context.flags.despite?.includes(each.name),
+    );
+    if (obstacles.length > 0)
+      throw new ToolError(obstacles.map(findingText).join("\n"), { exitCode: EXIT_FAILED });
+    for (const { weight, title, advice } of findings)
+      context.site.say(`    ${weight}: ${title} ${advice}`);
+  };
+  return [...steps, { title: `${machine.host}: check its files, ports and mounts`, run }];
+}
+
+export function fileSteps(context: MachineContext, change: ServiceChange): Step[] {
+  const { machine, service, files, details } = change;
+  if (files.size === 0) return [];
+  const run = async () => {
+    const kept = await sessionOf(context, machine).updateFiles(updateOf(change));
+    if (kept !== undefined) context.site.say(`    the former files are in ${kept}`);
+  };
+  const isFirst =
+    details.every((line) => line.endsWith(" is new")) && files.has(service.settingsFile);
+  const title = `${machine.host}: write ${[...files.keys()].join(", ")}`;
+  return [{ title, details: isFirst ? [] : details, run }];
+}
+
+/** Returns the steps that install the package and all files, and start nothing. */
+export function installSteps(context: MachineContext, change: MachineChange): Step[] {
+  return [
+    ...checkSteps(context, change),
+    ...(change.state.version === undefined ? [] : packageSteps(context, change)),
+    ...change.services.flatMap((each) => fileSteps(context, each)),
+  ];
+}
+
+/** It checks nothing, and does not wait until the service serves. */
+export function startStep(
+  context: MachineContext,
+  machine: MachineFolder,
+  service: MachineService,
+  action: "start" | "restart" | "reload" = "start",
+): Step {
+  return {
+    title: `${machine.host}: ${action} ${service.unit}`,
+    run: () => sessionOf(context, machine).control(action, service),
+  };
+}

@@ -1,0 +1,86 @@
+/** The differences between a machine and its folder that no restart may bring about. */
+import { decodeText } from "../../base/disk/text-file.ts";
+import { PLACES } from "../setup/machine-files.ts";
+import { ToolError } from "../tool-error.ts";
+import { MachineFolder } from "./folder/cluster-folder.ts";
+import type { MachineState } from "./machine/machine-session.ts";
+import type { ProcedureContext } from "./procedure.ts";
+
+type Reading = (machine: MachineFolder) => string | undefined;
+
+const directive =
+  (name: string): Reading =>
+  ({ settings }) =>
+    settings.get(name);
+const file =
+  (name: string): Reading =>
+  ({ files }) =>
+    files.has(name) ? decodeText(files.get(name)!).trim() : undefined;
+
+/** With another value, a service would leave its data behind, or begin another cluster. */
+const FIXED: Readonly<Record<string, Reading>> = {
+  "the path in `zookeeper`": ({ settings }) =>
+    /\/.*/.exec(settings.get("zookeeper") ?? "")?.[0] ?? "/dkv",
+  "`cluster-slot-hash`": directive("cluster-slot-hash"),
+  "`dir`": (machine) => machine.service("node")?.dataDirectory,
+  "ZooKeeper's dataDir": (machine) => machine.service("zookeeper")?.dataDirectory,
+  "ZooKeeper's myid": file("myid"),
+};
+
+/** By the word of `cluster rotate`. A node with a new value cannot work with the others, or with its clients. */
+const SECRETS: Readonly<Record<string, Reading>> = {
+  password: directive("requirepass"),
+  secret: directive("cluster-secret"),
+  "backup-key": (machine) =>
+    machine.settings.get("backup-to") ? file("backup.key")(machine) : undefined,
+};
+
+const installedFolder = ({ host }: MachineFolder, { files }: MachineState) =>
+  new MachineFolder(host, PLACES.settings, files);
+
+/** Throws ToolError if the machine has the data or the settings of another server. */
+export function requireOwnMachine(machine: MachineFolder, state: MachineState): void {
+  const { host, path } = machine;
+  for (const { unit, settingsFile, dataDirectory } of machine.services) {
+    if (state.services.get(unit)!.hasData && !state.files.has(settingsFile))
+      throw new ToolError(`${dataDirectory} on ${host} has the data of another server`, {
+        hint: "Stop that server, and move the directory away.",
+      });
+  }
+  if (!state.files.has("dkv.conf")) return;
+  const installed = installedFolder(machine, state);
+  // Without data, and with its directory unchanged, the node has joined no cluster.
+  const isUnused =
+    FIXED["`dir`"]!(installed) === FIXED["`dir`"]!(machine) &&
+    machine.services.every(({ unit }) => !state.services.get(unit)!.hasData);
+  for (const [name, read] of isUnused ? [] : Object.entries(FIXED)) {
+    const [there, here] = [read(installed), read(machine)];
+    if (there === undefined || here === undefined || there === here) continue;
+    throw new ToolError(`${name} is ${there} on ${host}, and ${here} in ${path}`, {
+      hint: "A restart cannot change that. Correct the folder, or check that the name leads to the right machine.",
+    });
+  }
+  const isOther = (name: string) => directive(name)(installed) !== directive(name)(machine);
+  if (!isUnused && ["cluster-secret", "zookeeper-auth", "requirepass"].every(isOther))
+    throw new ToolError(`${host} belongs to another cluster: none of its secrets is in ${path}`, {
+      hint: "Take that cluster's folder, or check that the name leads to the right machine.",
+    });
+}
+
+/** Throws ToolError if the folder has a secret that no running node has. A single machine that differs is mended. */
+export function requireSameSecrets({ folder, states }: ProcedureContext): void {
+  const running = folder.machinesWith("node").filter((machine) => {
+    const node = states.get(machine.host)?.services.get(machine.service("node")!.unit);
+    return node?.activity === "running" && node.hasData;
+  });
+  for (const [name, read] of Object.entries(SECRETS)) {
+    const isChanged = (machine: MachineFolder) => {
+      const installed = read(installedFolder(machine, states.get(machine.host)!));
+      return installed !== undefined && read(machine) !== undefined && installed !== read(machine);
+    };
+    if (running.length > 1 && running.every(isChanged))
+      throw new ToolError(`${folder.path} has another ${name} than the running nodes`, {
+        hint: `Take the folder's newest copy, or put the former value back and run: dkv cluster rotate ${name}`,
+      });
+  }
+}

@@ -1,0 +1,120 @@
+/** Runs a procedure (procedure.ts): locks, plan, question, and a line at the start and at the end of each step. */
+import { counted, durationText } from "../../base/text/figures.ts";
+import { EXIT_FAILED, ToolError } from "../tool-error.ts";
+import { checkFolder } from "./folder/check-folder.ts";
+import type { ClusterFolder } from "./folder/cluster-folder.ts";
+import { differingPaths, readFolder, storeRecord } from "./folder/folder-store.ts";
+import { readPackage } from "./machine/debian-package.ts";
+import { MachineLostError, type MachineSession } from "./machine/machine-session.ts";
+import type { Plan, Procedure, ProcedureContext, RunFlags, Site, Step } from "./procedure.ts";
+import { observeAll } from "./rolling.ts";
+
+type Terminal = Pick<Site, "say" | "clock">;
+
+export function printPlan({ notes, steps }: Plan, { say }: Pick<Site, "say">): void {
+  for (const note of notes) say(note);
+  if (steps.length > 0) say(`The plan has ${counted(steps.length, "step")}:`);
+  for (const [at, { title, details = [] }] of steps.entries()) {
+    say(`${`${at + 1}`.padStart(4)}. ${title}`);
+    for (const line of details) say(`        ${line}`);
+  }
+}
+
+/** Stops at the first failure, with a ToolError. */
+export async function runSteps(planned: readonly Step[], { say, clock }: Terminal): Promise<void> {
+  const steps = [...planned];
+  for (const [at, step] of steps.entries()) {
+    const startMs = clock.monotonicMs();
+    say(`[${at + 1}/${steps.length}] ${step.title}`);
+    try {
+      steps.splice(at + 1, 0, ...((await step.run()) ?? []));
+    } catch (cause) {
+      if (!(cause instanceof ToolError)) throw cause;
+      const next =
+        "The steps before it are done. Correct the cause, and run the command again: it continues there.";
+      throw new ToolError(`step ${at + 1} has failed (${step.title}):\n${cause.message}`, {
+        hint: [cause.hint, next].filter(Boolean).join("\n"),
+        exitCode: EXIT_FAILED,
+        cause,
+      });
+    }
+    say(
+      `[${at + 1}/${steps.length}] done (${durationText((clock.monotonicMs() - startMs) / 1000)})`,
+    );
+  }
+}
+
+function requireUnchanged(stored: ClusterFolder): void {
+  const [path] = differingPaths(stored.files, readFolder(stored.path).files);
+  if (path !== undefined)
+    throw new ToolError(`${stored.path}/${path} has changed since this run has read it`, {
+      hint: "Nothing was changed. Run the command again.",
+    });
+}
+
+/** From then on, the folder begins no other cluster. */
+async function noteCluster({ folder, cluster }: ProcedureContext): Promise<void> {
+  if (readFolder(folder.path).record.cluster === "begun" || !(await cluster.look()).isServing)
+    return;
+  storeRecord(folder.path, { cluster: "begun" });
+}
+
+async function carryOut<Flags extends RunFlags>(
+  procedure: Procedure<Flags>,
+  context: ProcedureContext<Flags>,
+): Promise<void> {
+  const { site, flags, storedFolder } = context;
+  const plan = await procedure.plan(context);
+  const isEmpty = plan.steps.length === 0;
+  printPlan(plan, site);
+  if (isEmpty) site.say("Nothing to do: the machines match the folder.");
+  if (flags.dryRun === true) return;
+  if (!isEmpty && flags.yes !== true && !(await site.ask("Apply it?")))
+    throw new ToolError("nothing was changed", { exitCode: EXIT_FAILED });
+  requireUnchanged(storedFolder);
+  await runSteps(plan.steps, site).finally(() => noteCluster(context));
+  if (!isEmpty) for (const line of ["Done.", ...(plan.lastWords ?? [])]) site.say(line);
+}
+
+/** Throws ToolError. */
+export async function runProcedure<Flags extends RunFlags>(
+  procedure: Procedure<Flags>,
+  path: string,
+  flags: Flags,
+  site: Site,
+): Promise<void> {
+  const storedFolder = readFolder(path);
+  await checkFolder(storedFolder, site);
+  const folder = procedure.target?.(storedFolder, flags, site) ?? storedFolder;
+  if (folder !== storedFolder) await checkFolder(folder, site);
+  const debian = flags.package === undefined ? undefined : readPackage(flags.package, site.system);
+  const sessions = new Map<string, MachineSession>();
+  const cluster = site.openCluster(folder);
+  try {
+    // One after the other: ssh may ask something, and of two operators one gets all locks.
+    for (const { host } of folder.machines) {
+      try {
+        sessions.set(host, await site.openSession(host));
+      } catch (error) {
+        if (!(error instanceof MachineLostError && procedure.canLack?.(host, flags) === true))
+          throw error;
+        site.say(error.message);
+      }
+    }
+    requireUnchanged(storedFolder);
+    const states = await observeAll({ sessions }, folder);
+    await carryOut(procedure, {
+      site,
+      flags,
+      folder,
+      storedFolder,
+      debian,
+      sessions,
+      states,
+      cluster,
+    });
+  } finally {
+    cluster.close();
+    for (const session of sessions.values()) session.close();
+  }
+}

@@ -1,0 +1,116 @@
+/** A folder of `cluster init` on disk, with a modelled world for it. */
+import * as fs from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { LocalSystem } from "../../../src/base/process/local-system.ts";
+import { chooseProcedure } from "../../../src/tools/apply/apply-command.ts";
+import { withDirective } from "../../../src/tools/apply/folder/settings-text.ts";
+import type { ApplyFlags, Procedure, RunFlags } from "../../../src/tools/apply/procedure.ts";
+import { runProcedure } from "../../../src/tools/apply/run-procedure.ts";
+import { initCluster } from "../../../src/tools/setup/init-cluster.ts";
+import type { SetupPlan } from "../../../src/tools/setup/machine-files.ts";
+import { ToolError } from "../../../src/tools/tool-error.ts";
+import { emptyWorld, tick, type World } from "./model.ts";
+import { type Disturbance, KilledError, type ModelProgram, ModelSite } from "./model-site.ts";
+import { writePackage } from "./packages.ts";
+
+export const HOSTS = ["db1", "db2", "db3"];
+export const LATER_HOSTS = ["db4", "db5", "db6"];
+export const OLD = "0.11.0";
+export const NEW = "0.13.0";
+const WAIT_MS = 30_000;
+
+let scratch: string | undefined;
+
+function scratchPath(name: string): string {
+  scratch ??= fs.mkdtempSync(join(tmpdir(), "dkv-apply-"));
+  return join(scratch, name);
+}
+
+/** For afterAll. */
+export function removeBenches(): void {
+  if (scratch !== undefined) fs.rmSync(scratch, { recursive: true });
+  scratch = undefined;
+}
+
+export function packageOf(version: string): string {
+  const path = scratchPath(`${version}.deb`);
+  return fs.existsSync(path) ? path : writePackage(path, version);
+}
+
+export interface Outcome {
+  /** Undefined if the run was killed. */
+  readonly exitCode: number | undefined;
+  /** All that it has printed, the error too. */
+  readonly text: string;
+  readonly site: ModelSite;
+}
+
+export class Bench {
+  readonly path = join(fs.mkdtempSync(scratchPath("bench-")), "dkv-cluster");
+  world: World = emptyWorld([...HOSTS, ...LATER_HOSTS]);
+  programs: readonly ModelProgram[] = [];
+
+  /** The machines are empty. */
+  static afterInit(plan: Partial<SetupPlan> = {}): Bench {
+    const bench = new Bench();
+    initCluster(
+      { hosts: HOSTS, out: bench.path, backupTo: "/var/backups/dkv/main", ...plan },
+      new LocalSystem(),
+    );
+    return bench;
+  }
+
+  static async serving(version = NEW, plan: Partial<SetupPlan> = {}): Promise<Bench> {
+    const bench = Bench.afterInit(plan);
+    const { exitCode, text } = await bench.apply({ package: packageOf(version) });
+    if (exitCode !== 0) throw new Error(text);
+    bench.world.begun.fill("earlier");
+    return bench;
+  }
+
+  copy(): Bench {
+    const copy = new Bench();
+    fs.cpSync(this.path, copy.path, { recursive: true });
+    return Object.assign(copy, { world: structuredClone(this.world), programs: this.programs });
+  }
+
+  edit(file: string, change: (text: string) => string | Buffer): void {
+    const path = join(this.path, file);
+    fs.writeFileSync(path, change(fs.readFileSync(path, "utf8")));
+  }
+
+  set(directive: string, value: string, hosts = HOSTS): void {
+    for (const host of hosts)
+      this.edit(`${host}/dkv.conf`, (text) => withDirective(text, directive, value));
+  }
+
+  pass(ticks: number): void {
+    for (let count = 0; count < ticks; count++) tick(this.world);
+  }
+
+  async run<Flags extends RunFlags>(
+    procedure: Procedure<Flags>,
+    flags: Partial<Flags>,
+    site = new ModelSite(this.world, this.programs),
+  ): Promise<Outcome> {
+    try {
+      await runProcedure(procedure, this.path, { wait: WAIT_MS, ...flags } as Flags, site);
+      return { exitCode: 0, text: site.lines.join("\n"), site };
+    } catch (error) {
+      if (error instanceof KilledError)
+        return { exitCode: undefined, text: site.lines.join("\n"), site };
+      if (!(error instanceof ToolError)) throw error;
+      return {
+        exitCode: error.exitCode,
+        text: [...site.lines, error.message, error.hint].join("\n"),
+        site,
+      };
+    }
+  }
+
+  apply(flags: Partial<ApplyFlags> = {}, disturbance: Disturbance = {}): Promise<Outcome> {
+    const site = new ModelSite(this.world, this.programs, disturbance);
+    return this.run(chooseProcedure({ wait: WAIT_MS, ...flags }), flags, site);
+  }
+}

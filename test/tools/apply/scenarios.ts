@@ -1,0 +1,66 @@
+/** The cases that procedures.test.ts disturbs. Each procedure of `cluster apply` needs one. */
+import { expect } from "bun:test";
+import type { ApplyFlags } from "../../../src/tools/apply/procedure.ts";
+import { Bench, HOSTS, LATER_HOSTS, NEW, OLD, packageOf } from "./bench.ts";
+import { emptyMachine, members } from "./model.ts";
+
+export interface Scenario {
+  readonly name: string;
+  /** Returns the folder and the machines before the procedure. */
+  prepare(): Promise<Bench>;
+  /** Changes the bench as the procedure's occasion does, and returns its options. `round` is 1, and 2 for the second time. */
+  occasion(bench: Bench, round: number): Partial<ApplyFlags>;
+  /** Checks what is special to it. All scenarios end with machines that match their folder. */
+  verify(bench: Bench, round: number): void;
+  /** Clients may notice it. */
+  readonly isEmergency?: true;
+  /** What empty machines may begin, in each round. */
+  readonly begins?: readonly string[];
+}
+
+const versionsOf = ({ world }: Bench) =>
+  HOSTS.map((host) => world.machines[host]!.services["dkv"]!.loaded!.version);
+
+export const SCENARIOS: readonly Scenario[] = [
+  {
+    name: "the first set-up",
+    prepare: () => Promise.resolve(Bench.afterInit()),
+    occasion: () => ({ package: packageOf(NEW) }),
+    verify: ({ world }) =>
+      expect([world.begun, world.stops]).toEqual([["ensemble", "cluster"], []]),
+    begins: ["ensemble", "cluster"],
+  },
+  {
+    name: "changed settings of dkv and ZooKeeper",
+    prepare: () => Bench.serving(),
+    occasion(bench, round) {
+      bench.set("maxclients", `${round}000`);
+      for (const host of HOSTS)
+        bench.edit(`${host}/zoo.cfg`, (text) =>
+          text.replace(/initLimit=\d+/, `initLimit=5${round}`),
+        );
+      return {};
+    },
+    verify: ({ world }, round) => expect(world.stops.length).toBe(6 * round),
+  },
+  {
+    name: "an upgrade, and the way back",
+    prepare: () => Bench.serving(OLD),
+    occasion: (_, round) => ({ package: packageOf(round === 1 ? NEW : OLD) }),
+    verify(bench, round) {
+      expect(versionsOf(bench)).toEqual(HOSTS.map(() => (round === 1 ? NEW : OLD)));
+      expect(bench.world.stops.length).toBe(3 * round);
+    },
+  },
+  {
+    name: "more machines",
+    prepare: () => Bench.serving(),
+    occasion({ world }, round) {
+      const add = round === 1 ? LATER_HOSTS : ["db7"];
+      for (const host of add) world.machines[host] = emptyMachine(host);
+      return { add, package: packageOf(NEW) };
+    },
+    verify: ({ world }, round) =>
+      expect([world.mode, members(world).length, world.stops]).toEqual(["sharded", 5 + round, []]),
+  },
+];
