@@ -52,11 +52,13 @@ x-zookeeper-environment: &zookeeper-environment
   ZOO_TICK_TIME: 500
   ZOO_SYNC_LIMIT: 4
   ZOO_INIT_LIMIT: 40
-  ZOO_CFG_EXTRA: maxSessionTimeout=40000
+  ZOO_CFG_EXTRA: maxSessionTimeout=40000 tcpKeepAlive=true
   ZOO_4LW_COMMANDS_WHITELIST: srvr
   ZOO_ADMINSERVER_ENABLED: "false"
   ZOO_AUTOPURGE_PURGEINTERVAL: 24
   JVMFLAGS: -Xmx256m
+  # A dead name server must not hold up an election for longer than a node's session.
+  RES_OPTIONS: timeout:1
 
 x-node: &node
   image: dkv:local

@@ -18,6 +18,7 @@ x-zookeeper: &zookeeper
       server.3=zk3:2888:3888;127.0.0.1:2181
     ZOO_CFG_EXTRA: >-
       maxSessionTimeout=40000
+      tcpKeepAlive=true
       secureClientPort=2281
       serverCnxnFactory=org.apache.zookeeper.server.NettyServerCnxnFactory
       ssl.keyStore.location=/run/secrets/node.pem

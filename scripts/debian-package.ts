@@ -8,6 +8,7 @@ const ELF_MACHINE_OFFSET = 18;
 const ARCHITECTURES: Readonly<Record<number, string>> = { 62: "amd64", 183: "arm64" };
 /** The name of the dynamic loader is within these bytes. */
 const ELF_HEAD_BYTES = 4096;
+const NEEDRESTART = "etc/needrestart/conf.d/dkv.conf";
 
 const read = (name: string) =>
   fs.readFileSync(join(import.meta.dirname, "..", name), "utf8").replaceAll("\r\n", "\n");
@@ -39,6 +40,8 @@ function fillTree(tree: string, program: Buffer, architecture: string): void {
   add("DEBIAN/control", 0o644, `${read("deploy/debian/control")}${fields.join("\n")}\n`);
   for (const script of ["postinst", "prerm", "postrm"])
     add(`DEBIAN/${script}`, 0o755, read(`deploy/debian/${script}`));
+  add("DEBIAN/conffiles", 0o644, `/${NEEDRESTART}\n`);
+  add(NEEDRESTART, 0o644, read("deploy/debian/needrestart.conf"));
   add("usr/bin/dkv", 0o755, program);
   add("usr/lib/dkv/zookeeper", 0o755, read("deploy/debian/zookeeper"));
   add("usr/share/doc/dkv/copyright", 0o644, read("LICENSE"));

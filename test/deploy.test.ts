@@ -8,7 +8,7 @@ import { parse } from "yaml";
 import { clusterSettings } from "../src/app/node/cluster-settings.ts";
 import { backupPlace } from "../src/app/shared/backup-options.ts";
 import { Config } from "../src/config/config.ts";
-import { PLACES } from "../src/tools/setup/machine-files.ts";
+import { PLACES, zooCfg } from "../src/tools/setup/machine-files.ts";
 import { until } from "./support/dkv-cluster.ts";
 import { decodeManifests } from "./support/kubernetes-decoder.ts";
 import { freePort } from "./support/ports.ts";
@@ -305,4 +305,25 @@ describe.skipIf(MISSING !== "")("nodes with the manifests' variables", () => {
       }
     }
   }, 150_000);
+});
+
+describe("each ensemble of ZooKeeper", () => {
+  const definitions = ["deploy/**/*.yaml", "docker-compose*.yml"].flatMap((pattern) => [
+    ...new Bun.Glob(pattern).scanSync(ROOT),
+  ]);
+  const having = (pattern: RegExp) =>
+    definitions.map((name) => read(name)).filter((text) => pattern.test(text));
+
+  test("keeps its idle links alive", () => {
+    const own = zooCfg({ hosts: ["a", "b", "c"], out: "" }, 0);
+    const texts = [own, ...having(/ZOO_CFG_EXTRA|zoo\.cfg: /)];
+    expect(texts.length).toBeGreaterThan(7);
+    for (const text of texts) expect(text).toMatch(/\stcpKeepAlive=true\s/);
+  });
+
+  test("waits only a second for a name server", () => {
+    const texts = [read("deploy/debian/zookeeper"), ...having(/JVMFLAGS/)];
+    expect(texts.length).toBeGreaterThan(4);
+    for (const text of texts) expect(text).toMatch(/RES_OPTIONS\W+(value: ")?timeout:1\b/);
+  });
 });

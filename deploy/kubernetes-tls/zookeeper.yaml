@@ -18,6 +18,7 @@ spec:
               value: >-
                 quorumListenOnAllIPs=true
                 maxSessionTimeout=40000
+                tcpKeepAlive=true
                 secureClientPort=2281
                 serverCnxnFactory=org.apache.zookeeper.server.NettyServerCnxnFactory
                 ssl.keyStore.location=/run/secrets/tls/node.pem

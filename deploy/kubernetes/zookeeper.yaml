@@ -73,11 +73,14 @@ spec:
             - { name: ZOO_SYNC_LIMIT, value: "4" }
             - { name: ZOO_INIT_LIMIT, value: "40" }
             # All addresses: a server may not find its own name yet when it starts to listen.
-            - { name: ZOO_CFG_EXTRA, value: quorumListenOnAllIPs=true maxSessionTimeout=40000 }
+            - name: ZOO_CFG_EXTRA
+              value: quorumListenOnAllIPs=true maxSessionTimeout=40000 tcpKeepAlive=true
             - { name: ZOO_4LW_COMMANDS_WHITELIST, value: srvr }
             - { name: ZOO_ADMINSERVER_ENABLED, value: "false" }
             - { name: ZOO_AUTOPURGE_PURGEINTERVAL, value: "24" }
             - { name: JVMFLAGS, value: -Xmx256m }
+            # A dead name server must not hold up an election for longer than a node's session.
+            - { name: RES_OPTIONS, value: "timeout:1" }
           ports:
             - { name: client, containerPort: 2181 }
             - { name: peer, containerPort: 2888 }

@@ -30,6 +30,7 @@ describe.skipIf(!HAS_DPKG)("the Debian package", () => {
     );
     const files = (await $`dpkg-deb --contents ${file}`.text()).match(/^-.*/gm)!;
     expect(files.map((line) => line.replace(/ root\/root .* \./, " ")).sort()).toEqual([
+      "-rw-r--r-- /etc/needrestart/conf.d/dkv.conf",
       "-rw-r--r-- /usr/lib/systemd/system/dkv-zookeeper.service",
       "-rw-r--r-- /usr/lib/systemd/system/dkv.service",
       "-rw-r--r-- /usr/share/doc/dkv/copyright",
@@ -43,6 +44,19 @@ describe.skipIf(!HAS_DPKG)("the Debian package", () => {
     );
     for (const script of ["postinst", "prerm", "postrm"])
       expect(Bun.spawnSync(["sh", "-n", join(tree, "DEBIAN", script)]).exitCode).toBe(0);
+  });
+
+  test("keeps needrestart from restarting each of its units, and no other", async () => {
+    const tree = join(scratch, "needrestart");
+    await $`dpkg-deb --raw-extract ${await pack(ARM64_HEAD)} ${tree}`;
+    const [conffile] = fs.readFileSync(join(tree, "DEBIAN/conffiles"), "utf8").split("\n");
+    const units = fs.readdirSync(join(tree, "usr/lib/systemd/system"));
+    // needrestart runs the file as Perl, and takes each key for a pattern.
+    const judge = `do shift or $@ and die $@; %rules = %{$nrconf{override_rc}};
+      for $unit (@ARGV) { print "$unit\\n" if grep { $unit =~ /$_/ && !$rules{$_} } keys %rules }`;
+    const others = ["zookeeper.service", "dkvx.service"];
+    const spared = await $`perl -e ${judge} ${tree}${conffile} ${units} ${others}`.text();
+    expect(spared.trim().split("\n")).toEqual(units);
   });
 
   test("is made in a temporary folder that passes on its group, as volumes of Kubernetes do", async () => {

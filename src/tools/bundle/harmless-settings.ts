@@ -15,7 +15,7 @@ const NAMES =
   /^((http-)?bind|zookeeper|availability-zone|cluster-machine|cluster-announce-(ip|hostname)|sentinel-master-name|tls-cluster-name|tls-protocols|backup-s3-region|replicaof)$/;
 const NAME = /^[\w .,:/*[\]-]*$/;
 const ZOOKEEPER_KEYS =
-  /^(server\.\d+|data(Log)?Dir|tickTime|(init|sync)Limit|(min|max)SessionTimeout|maxClientCnxns|(secureC|c)lientPort(Address)?|autopurge\.\w+|admin\.(enableServer|serverPort)|serverCnxnFactory|sslQuorum\w*|ssl\.(quorum\.)?((key|trust)Store\.(location|type)|hostnameVerification)|4lw\.commands\.whitelist|tcpKeepAlive|\w+Enabled|quorumListenOnAllIPs)$/;
+  /^(server\.\d+|data(Log)?Dir|tickTime|(init|sync)Limit|(min|max)SessionTimeout|maxClientCnxns|(secureC|c)lientPort(Address)?|autopurge\.\w+|admin\.(enableServer|serverPort)|serverCnxnFactory|sslQuorum\w*|ssl\.(quorum\.)?((key|trust)Store\.(location|type)|hostnameVerification)|4lw\.commands\.whitelist|tcpKeepAlive|client\.certReload|\w+Enabled|quorumListenOnAllIPs)$/;
 const ZOOKEEPER_VALUE = /^[\w.,:;|/*[\]-]*(, \w+)*$/;
 
 /** Returns a line in the syntax of dkv.conf. */

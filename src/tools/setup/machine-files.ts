@@ -126,6 +126,9 @@ ssl.keyStore.location=${PLACES.zookeeperSettings}/zookeeper.pem
 ssl.trustStore.location=${PLACES.zookeeperSettings}/zookeeper-ca.pem
 ssl.quorum.keyStore.location=${PLACES.zookeeperSettings}/zookeeper.pem
 ssl.quorum.trustStore.location=${PLACES.zookeeperSettings}/zookeeper-ca.pem
+# New certificates apply without a restart: between the servers, and since ZooKeeper 3.8.1 for clients.
+sslQuorumReloadCertFiles=true
+client.certReload=true
 # The CA signs only these machines. A check of their names would need reverse DNS.
 ssl.hostnameVerification=false
 ssl.quorum.hostnameVerification=false`;
@@ -144,6 +147,8 @@ tickTime=500
 syncLimit=4
 initLimit=40
 maxSessionTimeout=40000
+# The links for elections are idle for months. A firewall must not forget them, and a dead one has to end.
+tcpKeepAlive=true
 autopurge.purgeInterval=24
 admin.enableServer=false
 ${tls ? ZOOKEEPER_TLS : `clientPort=${PORTS.zookeeper}`}

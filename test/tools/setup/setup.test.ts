@@ -157,7 +157,8 @@ describe("cluster init", () => {
       for (const name of ["sentinel-tls", "http-tls", "zookeeper-tls"] as const)
         expect(config.get(name)).toBe(true);
       const settings = read(HOSTS[1]!, "zoo.cfg") + read(HOSTS[1]!, "dkv.conf");
-      expect(settings).toContain("\nsslQuorum=true\n");
+      for (const name of ["sslQuorum", "sslQuorumReloadCertFiles", "client.certReload"])
+        expect(settings).toContain(`\n${name}=true\n`);
       expect(settings).not.toContain("\nclientPort");
       expect(settings.match(/\/etc\/\S+/g)!.filter((path) => !machine.exists(path))).toEqual([]);
     },

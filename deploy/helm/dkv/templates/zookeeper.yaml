@@ -6,6 +6,7 @@ zoo.cfg: |
   syncLimit=4
   initLimit=40
   maxSessionTimeout=40000
+  tcpKeepAlive=true
   autopurge.purgeInterval=24
   admin.enableServer=false
   4lw.commands.whitelist=srvr
@@ -78,6 +79,8 @@ spec:
           command: [bash, /conf/server.sh, start]
           env:
             - { name: JVMFLAGS, value: -Xmx{{ $own.heap }} }
+            # A dead name server must not hold up an election for longer than a node's session.
+            - { name: RES_OPTIONS, value: "timeout:1" }
           ports:
             - { name: client, containerPort: {{ $clientPort }} }
             - { name: peer, containerPort: 2888 }
