@@ -1,6 +1,6 @@
 /** `npm run test:campaigns`: runs the campaigns that CI leaves out, and installs their programs from conda-forge. */
 import { spawnSync } from "node:child_process";
-import { existsSync } from "node:fs";
+import { existsSync, mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { MODULES, pathLookup } from "./locate-bun.cjs";
 import { installPackages, ROOT, say } from "./toolchain.mjs";
@@ -26,6 +26,18 @@ function run(script, args = [], variables = {}) {
   const options = { cwd: ROOT, stdio: "inherit", env: { ...process.env, ...variables } };
   const { status, signal } = spawnSync(process.execPath, [`scripts/${script}`, ...args], options);
   if (status !== 0) throw new Error(`it ended with ${signal ?? status}; see its output above`);
+}
+
+/** Returns the program of an earlier commit, after building it if it is missing. */
+function built(commit) {
+  const folder = join(ROOT, "dist", commit);
+  const program = join(folder, "dist", "dkv");
+  if (existsSync(program)) return program;
+  mkdirSync(folder, { recursive: true });
+  const steps = `git archive ${commit} | tar -x -C "$0" && cd "$0" && npm run build`;
+  if (spawnSync("sh", ["-c", steps, folder], { cwd: ROOT, stdio: "inherit" }).status !== 0)
+    throw new Error(`cannot build commit ${commit}; see the messages above`);
+  return program;
 }
 
 const KUBERNETES = ["kubernetes-helm", "kubernetes-client", "kubernetes-server", "etcd"];
@@ -61,6 +73,11 @@ const CAMPAIGNS = {
       for (const flags of [[], ["--tls"]])
         run("run-campaign.mjs", ["test/production/main.ts", ...flags]);
     },
+  },
+  upgrade: {
+    about: "an upgrade from 0.11.0, the way back, and `cluster finalize`; needs git's history",
+    run: () =>
+      run("test.mjs", ["test/formats/way-back.long.ts"], { DKV_TEST_EARLIER: built("bec5563d") }),
   },
   sentinel: {
     about: "five client libraries through failovers, on dkv and on Redis",

@@ -62,6 +62,17 @@ export function refusalOfFormat(
   );
 }
 
+/** Returns the error for FINALIZE; undefined if all nodes are upgraded. A node that is down may return with an older version. */
+export function whyNotFinalize(topology: Topology): string | undefined {
+  const [older] = nodesBelow(topology, FORMATS.at(-1)!.format);
+  if (older !== undefined)
+    return `ERR ${nameOf(older)} runs dkv ${older.version}: ${adviceFor(older)}`;
+  const down = topology.nodes.find(({ health }) => health === "fail");
+  return (
+    down && `ERR ${nameOf(down)} is down: start it, or CLUSTER FORGET it if it is gone for good`
+  );
+}
+
 export interface FormatGateOptions {
   readonly nodeId: string;
   readonly topology: CurrentTopology;

@@ -4,7 +4,12 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { DKV_VERSION } from "../../src/commands/shared/version.ts";
 import { FORMAT_MAX } from "../../src/wal/frame.ts";
-import { type ClusterProcess, DkvCluster, until } from "../support/dkv-cluster.ts";
+import {
+  type ClusterProcess,
+  DkvCluster,
+  type DkvClusterOptions,
+  until,
+} from "../support/dkv-cluster.ts";
 import { whyNoZookeeper } from "../support/zookeeper.ts";
 
 const MISSING = whyNoZookeeper();
@@ -25,15 +30,19 @@ describe.skipIf(MISSING !== "")("a log of a later format", () => {
   let cluster: DkvCluster;
   afterEach(() => cluster?.stop());
 
-  const addOld = () => {
-    cluster.preload = undefined;
-    return cluster.add();
-  };
-
   const upgrade = async (node: ClusterProcess) => {
     await node.kill();
     node.preload = LATER_RELEASE;
     node.launch();
+  };
+
+  /** A cluster that the later release had formed would have its format from the start. */
+  const startUpgraded = async (options: DkvClusterOptions) => {
+    cluster = await DkvCluster.start(options);
+    await until("a write", async () => (await cluster.nodes[0]!.ask("SET", "first", "1")) === "OK");
+    for (const node of cluster.nodes) await upgrade(node);
+    for (const node of cluster.nodes)
+      await until("a write", async () => (await node.ask("DEL", "first")) === 0);
   };
 
   /** Waits until `writer` has refused something to `old`, and returns how it names that node. */
@@ -48,12 +57,10 @@ describe.skipIf(MISSING !== "")("a log of a later format", () => {
   };
 
   test("waits for an old spare, and reaches an old learner only after its upgrade", async () => {
-    cluster = await DkvCluster.start({
-      ...{ sets: 1, nodesPerSet: 2, writeQuorum: 1, preload: LATER_RELEASE },
-    });
+    await startUpgraded({ sets: 1, nodesPerSet: 2, writeQuorum: 1 });
     const writer = await cluster.writerOf("key");
     const replica = cluster.nodes.find((node) => node !== writer)!;
-    const old = addOld();
+    const old = cluster.add();
     const isNamed = async () =>
       /cluster_nodes_to_upgrade:\w{40}@/.test(await textOf(writer, "CLUSTER", "INFO"));
     await until("the spare is known", isNamed);
@@ -61,7 +68,7 @@ describe.skipIf(MISSING !== "")("a log of a later format", () => {
     expect(await textOf(writer, "SET", "key", "later")).toContain(
       `runs dkv ${DKV_VERSION}, which has no later values: upgrade it first (node ${id} at 127.0.0.1:${old.port})`,
     );
-    expect([await writer.ask("EXISTS", "key"), formatOf(writer)]).toEqual([0, 1]);
+    expect([await writer.ask("EXISTS", "key"), formatOf(writer)]).toEqual([0, FORMAT_MAX]);
 
     await Promise.all([old.kill(), replica.kill()]);
     await until("the spare is gone", async () => !(await isNamed()));
@@ -83,14 +90,14 @@ describe.skipIf(MISSING !== "")("a log of a later format", () => {
   });
 
   test("gives slots to a set of old nodes only after their upgrade, and raises its format", async () => {
-    cluster = await DkvCluster.start({
-      ...{ sets: 1, nodesPerSet: 1, writeQuorum: 1, preload: LATER_RELEASE },
+    await startUpgraded({
+      ...{ sets: 1, nodesPerSet: 1, writeQuorum: 1 },
       flags: ["--cluster-auto-rebalance", "yes"],
     });
     const source = cluster.nodes[0]!;
     expect(await textOf(source, "SET", "key", "later")).toContain("OK");
     // It forms a set, and asks for its share by itself.
-    const old = addOld();
+    const old = cluster.add();
     const problem = await untilRefused(source, old);
     const [sourceId, oldId] = [
       `${await source.ask("CLUSTER", "MYID")}`,

@@ -94,7 +94,7 @@ describe.skipIf(MISSING !== "")("the tools and a cluster of two sets with three 
     const [columns, ...rows] = table.split("\n");
     expect(findings).toContain("notice one-machine: ");
     expect(head).toMatch(
-      /^cluster ok: 1024 of 1024 slots served, 2 replica sets, 6 nodes, epoch \d+$/,
+      /^cluster ok: 1024 of 1024 slots served, 2 replica sets, 6 nodes, epoch \d+\ndata format \d+, finalized: .*$/,
     );
     expect(columns!.split(/\s{2,}/).slice(0, 5)).toEqual([
       "SET",

@@ -12,12 +12,14 @@
  * format-8.tar.gz: made by commit b6f9c8f5, and killed. The series s has RETENTION 100 and the samples 0 to 499, each with its time as
  * the value. Its rules write buckets of 1000 to the keys sum, var.p and twa.
  * format-9.tar.gz: made by commit 02ca9b2c, and killed. It got TS.ADD s 1 nan, SETRANGE short 9999 a, SETRANGE long 99999 b, and an expiry for short.
+ * format-10.tar.gz: made by commit bec5563d, and killed. It got SETRANGE edited 999 a, APPEND edited b, an expiry for that, and HSET hash a 1.
  */
 
 import { afterEach, expect, test } from "bun:test";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { Redis } from "ioredis";
+import { FORMAT_MAX } from "../../src/wal/frame.ts";
 import { until } from "../support/dkv-cluster.ts";
 import { ManagedDkv, runCommand, runDkv } from "../support/managed-dkv.ts";
 import { FAR_MS, FIELDS, LONG_STRING, MEMBERS } from "./format-2-commands.ts";
@@ -329,4 +331,36 @@ test("a directory of format 9 opens whole, and has format 10 once a string is ed
   client.disconnect();
   expect(await server.terminate()).toBe(0);
   expect(await runDkv(["check", server.directory])).toMatchObject({ exitCode: 0 });
+}, 120_000);
+
+test("a directory of format 10 opens whole, and has the latest format only once it is finalized", async () => {
+  const server = await startOn("format-10.tar.gz");
+  const client = new Redis(server.port, { protocol: 2 });
+  const finalize = (...flags: string[]) =>
+    runDkv(["cluster", "finalize", "-p", `${server.port}`, ...flags]);
+  expect(await client.get("edited")).toBe("ab".padStart(1001, "\0"));
+  expect(await client.pexpiretime("edited")).toBe(4_102_444_800_000);
+  expect([await client.hincrby("hash", "a", 1), await client.expire("edited", 99)]).toEqual([2, 1]);
+  expect(await client.info("dkv")).toMatch(/data_format:10\r.*data_oldest_version:0\.11\.0\r/s);
+  expect(await finalize()).toMatchObject({ exitCode: 2, stderr: expect.stringContaining("--yes") });
+  expect(formatOf(server)).toBe(10);
+
+  expect(await finalize("--yes")).toMatchObject({ exitCode: 0 });
+  client.disconnect();
+  await server.kill();
+  await server.restart();
+  expect(formatOf(server)).toBe(FORMAT_MAX);
+  expect((await finalize()).stdout).toStartWith(`data format ${FORMAT_MAX}, finalized`);
+  expect(await server.terminate()).toBe(0);
+  expect(await runDkv(["check", server.directory])).toMatchObject({ exitCode: 0 });
+}, 120_000);
+
+test("a new directory is finalized from its start, also if it restarts before its first write", async () => {
+  const server = await ManagedDkv.start();
+  dkv = server;
+  await server.kill();
+  await server.restart();
+  const client = new Redis(server.port, { protocol: 2 });
+  expect(await client.info("dkv")).toContain(`data_format:${FORMAT_MAX}\r`);
+  client.disconnect();
 }, 120_000);

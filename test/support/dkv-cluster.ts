@@ -86,6 +86,8 @@ export class ClusterProcess extends LocalProcess {
   readonly #hasHttp: boolean;
   /** A script that the next process loads before dkv. */
   preload: string | undefined = undefined;
+  /** Another program for the next process, such as an earlier release. */
+  program: string | undefined = undefined;
   /** The working directory of the next process. */
   cwd: string | undefined = undefined;
   /** Whether the next process opens `sentinelPort`. */
@@ -101,7 +103,8 @@ export class ClusterProcess extends LocalProcess {
 
   /** Does not wait until it answers. */
   launch(flags: readonly string[] = []): void {
-    const words = [...dkvWith(this.preload), "--port", `${this.port}`, "--dir", this.directory];
+    const dkv = this.program === undefined ? dkvWith(this.preload) : [this.program];
+    const words = [...dkv, "--port", `${this.port}`, "--dir", this.directory];
     const http = this.#hasHttp ? ["--http-port", `${this.httpPort}`] : [];
     const sentinel = this.hasSentinel ? ["--sentinel-port", `${this.sentinelPort}`] : [];
     const own = ["--peer-port", `${this.peerPort}`, ...http, ...sentinel, ...this.#flags, ...flags];

@@ -8,6 +8,7 @@ import { MEMBER_FILE, RESTORED_SET_FILE } from "../../store/directory/layout.ts"
 import { Stamps } from "../../store/directory/stamps.ts";
 import { openStore } from "../../store/open-store.ts";
 import type { Store } from "../../store/store.ts";
+import { resumeFinalized } from "../../store/upkeep/format-raise.ts";
 import { markSynced } from "../../wal/log-marks.ts";
 import { watchBackup } from "./backup-watch.ts";
 import { MemoryKeeper } from "./memory-keeper.ts";
@@ -45,7 +46,9 @@ export async function startStandalone(
     backup: archiver?.hold,
     onCommitted: () => server?.onCommitted(),
   };
-  const { store, recovery } = await stamps.around(ALONE, () => openStore(options));
+  const opened = await stamps.around(ALONE, () => openStore(options));
+  const { store, recovery } = opened;
+  resumeFinalized(opened.parts, !hasStore);
   stamps.follow(() => store.log.writtenIndex, parts.onFatal);
   const ms = Math.round(clock.monotonicMs() - startMs);
   logger.child("server").info({ ...recovery, ms }, "recovered");

@@ -4,6 +4,9 @@
  *
  * A new format is a row here, and a call of raiseFormat() where its first record is written. cluster/format-gate.ts keeps it
  * from the nodes of a cluster that are older.
+ *
+ * An upgrade can be taken back. So a format above 10 is raised only for a command that cannot do without it, or when the upgrade
+ * is finalized (store/upkeep/format-raise.ts). An optimisation or upkeep uses such a format if the log has it, and never raises it.
  */
 
 export interface FormatRow {
@@ -30,6 +33,7 @@ export const FORMATS: readonly FormatRow[] = [
   { format: 8, since: "0.9.0", brings: "time series" },
   { format: 9, since: "0.10.0", brings: "NaN in time series" },
   { format: 10, since: "0.11.0", brings: "patches of strings and expiries" },
+  { format: 11, since: "0.13.0", brings: "receipts of forwarded commands" },
 ];
 
 /** Libraries of functions are records of this format. */
@@ -64,11 +68,20 @@ export const SERIES_FORMAT = 8;
 export const NAN_FORMAT = 9;
 /** Patches with an edit (byte-edit.ts) need this format. */
 export const EDIT_FORMAT = 10;
+/** From this format on, only a command that needs it, or finalizing, raises a log. */
+export const FIRST_FINALIZED_FORMAT = 11;
+/** A writer logs receipts if its log has this format. It never raises the format for them: finalizing does. */
+export const RECEIPT_FORMAT = 11;
 
 /** Returns the latest format that `version` of dkv reads. A text that is no version reads the first format only. */
 export function formatOfVersion(version: string, formats = FORMATS): number {
   const row = formats.findLast(({ since }) => compareVersions(since, version) <= 0);
   return (row ?? formats[0]!).format;
+}
+
+/** REQUIRES: a format that this version reads. */
+export function rowOfFormat(format: number): FormatRow {
+  return FORMATS[format - 1]!;
 }
 
 /** Returns true if `version` of dkv can be a node of a plain cluster. */
@@ -106,6 +119,7 @@ export function knowsTrials(version: string): boolean {
   return compareVersions(version, "0.12.0") >= 0;
 }
 
+const RULE_SINCE_0130 = /(?<= "?)[+-]finalize(\|[^ )]*|(?=[ )]|$))/;
 const RULE_SINCE_0120 = /(?<= "?)[+-](trial(?=[ )]|$)|(trial|ft\.config)\|[^ )]*)/;
 const RULE_SINCE_0110 = /(?<= "?)[+-]scrub(\|[^ )]*|(?=[ )]|$))/;
 const RULE_SINCE_090 = /(?<= "?)[+-]ts\.\w+\|[^ )]*/;
@@ -131,7 +145,8 @@ export function ruleUnknownTo(version: string, text: string): string | undefined
     unknown("0.8.0", RULE_SINCE_080) ??
     unknown("0.9.0", RULE_SINCE_090) ??
     unknown("0.11.0", RULE_SINCE_0110) ??
-    unknown("0.12.0", RULE_SINCE_0120)
+    unknown("0.12.0", RULE_SINCE_0120) ??
+    unknown("0.13.0", RULE_SINCE_0130)
   );
 }
 

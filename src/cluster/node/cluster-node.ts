@@ -28,6 +28,7 @@ import { CurrentTopology } from "../current-topology.ts";
 import { FormatGate } from "../format-gate.ts";
 import { Formation } from "../formation/formation.ts";
 import type { FounderLog } from "../formation/founder.ts";
+import { Founding } from "../formation/founding.ts";
 import { type SetShape, setOf } from "../formation/placement.ts";
 import { Predecessors } from "../formation/predecessors.ts";
 import { fateOfSet } from "../formation/retired-set.ts";
@@ -163,6 +164,7 @@ export class ClusterNode {
   readonly #databaseCount: DatabaseCount | undefined;
   readonly #modeChange: ModeChange;
   #formation: Formation;
+  #founding: Founding | undefined = undefined;
   #isSeeking = true;
   #hasUsers = false;
   /** The owners of all slots, as far as this node knows. Its version is 0 until all documents have been read. */
@@ -393,6 +395,7 @@ export class ClusterNode {
     this.#predecessors.stop();
     this.#modeFollower.stop();
     this.#databaseCount?.stop();
+    this.#founding?.stop();
     this.#formation.stop();
     this.#term?.end();
     this.#notices?.stop();
@@ -571,9 +574,21 @@ export class ClusterNode {
    * log can have a frame of the set.
    */
   async #enter(setId: string): Promise<void> {
+    this.#founding = this.#newFounding(setId);
     await this.#registration.enter(setId);
     await this.#joined.file.enter(setId);
     this.#join(setId);
+  }
+
+  #newFounding(setId: string): Founding | undefined {
+    const set = this.#reader.sets?.find(({ document }) => document.id === setId)?.document;
+    const isEmpty = this.formerSetId === "" && this.store.log.writtenIndex === 0;
+    // A set that this node has just formed may not have been read yet.
+    const isMember =
+      set === undefined || set.members.some(({ nodeId }) => nodeId === this.identity.nodeId);
+    if (!isEmpty || !isMember) return undefined;
+    const { clock } = this.#options;
+    return new Founding({ clock, setId, topology: this.topology, store: () => this.store });
   }
 
   #join(setId: string): void {
@@ -619,6 +634,7 @@ export class ClusterNode {
       ...events,
       onServe: (epoch) => {
         term.begin(this.#member!, epoch);
+        this.#founding?.look();
         events.onServe(epoch);
       },
       onUnfit: (epoch) => this.candidacy.beginTerm(this.#member!, epoch),

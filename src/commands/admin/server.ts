@@ -1,5 +1,5 @@
 /**
- * Commands about the server as a whole: TIME, ROLE, MONITOR, SHUTDOWN, COMPACT, SCRUB, TRIAL and saving
+ * Commands about the server as a whole: TIME, ROLE, MONITOR, SHUTDOWN, COMPACT, SCRUB, TRIAL, FINALIZE and saving
  * (https://redis.io/docs/latest/commands/?group=server).
  *
  * dkv needs no snapshots and has no file to rewrite: every write is in the log, and compaction runs all the time. SAVE and BGSAVE
@@ -8,6 +8,9 @@
  */
 
 import { type Clock, MicrosecondClock } from "../../base/clock.ts";
+import { FORMATS } from "../../base/record/formats.ts";
+import { CommandError } from "../../base/reply-errors.ts";
+import { whyNotFinalize } from "../../cluster/format-gate.ts";
 import { replicationOffset } from "../../cluster/replication-status.ts";
 import { isWord, SYNTAX_ERROR } from "../../execution/arguments.ts";
 import type { Client } from "../../execution/client.ts";
@@ -20,6 +23,10 @@ import { oneLine } from "./info/text.ts";
 import { whenDurable } from "./server-wait.ts";
 
 const SAVING = "ERR Background save already in progress";
+const NOT_PRIMARY =
+  "ERR FINALIZE is for the primary of each replica set: run `dkv cluster finalize`";
+const NOT_FINALIZED =
+  "TRYAGAIN the log takes no frame now: free some disk space, or wait until a long script has ended";
 
 /** Programs use TIME as a unique name, so all clients of a server read the same clock. */
 const microsecondClocks = new WeakMap<Clock, MicrosecondClock>();
@@ -141,6 +148,27 @@ function trial({ server, store, reply }: CommandContext): void {
   }
 }
 
+/** Resolves with true when a frame of the latest format is on this node's disk. */
+async function finalizeNow(server: ServerContext): Promise<boolean> {
+  const { store } = server;
+  await store.nextTurn();
+  if (!store.housekeeping.finalize()) return false;
+  await new Promise<void>((resolve) => whenDurable(server, store.log.newestIndex, resolve));
+  return true;
+}
+
+/** Replies with the format, once that is committed. */
+function finalize({ server, store, reply }: CommandContext): void {
+  const obstacle = server.cluster && whyNotFinalize(server.cluster.topology.value);
+  const error = store.replica === undefined ? obstacle : NOT_PRIMARY;
+  if (error !== undefined) throw new CommandError(error);
+  const isDone = store.prepare(() => finalizeNow(server), "finalize");
+  const { format } = FORMATS.at(-1)!;
+  if (!isDone || store.log.format < format) throw new CommandError(NOT_FINALIZED);
+  store.tagNewest();
+  reply.integer(format);
+}
+
 /** Returns the word for the reply. In a transaction, Redis postpones the work until EXEC has finished. */
 function begun({ transaction }: Client): string {
   return transaction === undefined ? "started" : "scheduled";
@@ -186,6 +214,7 @@ export const SERVER_HANDLERS: Handlers = {
   bgrewriteaof: rewriteLog,
   bgsave: backgroundSave,
   compact,
+  finalize,
   lastsave: lastSave,
   "module|list": ({ reply }) => replyModules(reply),
   monitor,

@@ -222,12 +222,24 @@ const TRIAL: AddedCommand = {
   help: [],
 };
 
+const FINALIZE: AddedCommand = {
+  info: { ...TRIAL.info, name: "finalize" },
+  docs: {
+    summary: "Raise this primary's data to the latest format; older versions then refuse it.",
+    since: "0.13.0",
+    group: "server",
+    complexity: "O(1)",
+  },
+  help: [],
+};
+
 export const OWN_COMMANDS: readonly AddedCommand[] = [
   ...BLOOM_COMMANDS,
   CLIENT_READS,
   ...CLUSTER_COMMANDS,
   COMPACT,
   ...FEED_COMMANDS,
+  FINALIZE,
   ...JSON_COMMANDS,
   SCRUB,
   ...SEARCH_COMMANDS,

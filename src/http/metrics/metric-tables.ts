@@ -155,6 +155,8 @@ export const DKV_GAUGES: readonly FieldMetric[] = table(`
   writes_refused                   dkv_writes_refused
   data_bytes                       dkv_data_bytes
   data_limit_bytes                 dkv_data_limit_bytes
+  data_format                      dkv_data_format
+  data_format_latest               dkv_data_format_latest
   log_segments                     dkv_log_segments
   disk_free_bytes                  dkv_disk_free_bytes
   disk_free_min_bytes              dkv_disk_free_min_bytes

@@ -87,6 +87,10 @@ export class KeptIdentity {
     this.#identity = identity;
   }
 
+  get format(): number {
+    return this.#identity.format;
+  }
+
   /** Says that the directory has records of `format`: an older dkv refuses it from then on. */
   raiseFormat(format: number): void {
     if (format <= this.#identity.format) return;

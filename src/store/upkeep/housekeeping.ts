@@ -15,6 +15,7 @@
 import type { Timer } from "../../base/clock.ts";
 import { CorruptionError, DiskError } from "../../base/errors.ts";
 import { WorkGroup } from "../../base/scheduler.ts";
+import { FORMAT_MAX } from "../../wal/frame.ts";
 import { resumeSweep } from "../keyspace/value-types.ts";
 import type { StoreParts } from "../store-parts.ts";
 import type { Values } from "../types/strings/values.ts";
@@ -23,7 +24,7 @@ import { DiskHealth } from "./disk-health.ts";
 import { DiskSpace } from "./disk-space.ts";
 import { DATA_FULL, type EvictingStore, Eviction } from "./eviction.ts";
 import { ExpiryRounds } from "./expiry-rounds.ts";
-import { raiseTableFormat } from "./format-raise.ts";
+import { raiseTableFormat, raiseWithFrame } from "./format-raise.ts";
 import { KeyRemover, type RemovingStore } from "./key-remover.ts";
 import { ManualCompaction } from "./manual-compaction.ts";
 import { Scrub } from "./scrub.ts";
@@ -156,6 +157,17 @@ export class Housekeeping {
     this.#store.indexes.maintain();
     this.#resumeWork();
     if (pipeline.isTimeStill && this.#haveSomeTime(log.clockMs)) this.tellTime();
+  }
+
+  /** Raises the log to the latest format, with a frame. Returns false if that is not possible now. REQUIRES: no unit is open. */
+  finalize(): boolean {
+    const parts = this.#parts;
+    return this.mayWrite && !parts.pipeline.hold.isTaken && raiseWithFrame(parts, FORMAT_MAX);
+  }
+
+  /** The format that a version has to read to open the directory. It is ahead of the log's if a raise was interrupted. */
+  get directoryFormat(): number {
+    return this.#parts.identity.format;
   }
 
   /** Writes a frame without records, if that is possible now. */

@@ -23,6 +23,7 @@ import {
   statusTable,
 } from "./cluster-report.ts";
 import { watchCluster } from "./cluster-watch.ts";
+import { addFinalizeCommand, formatLine, wayBackOf } from "./finalize-command.ts";
 import { addMendCommand } from "./mend-command.ts";
 import { addModeCommand } from "./mode-command.ts";
 import { addMoveCommands } from "./move-commands.ts";
@@ -70,6 +71,7 @@ Examples:
   addWatch(cluster, environment);
   addActions(cluster, environment, keep);
   addModeCommand(cluster, environment);
+  addFinalizeCommand(cluster, environment, keep);
   addMoveCommands(cluster, environment, keep);
   addRecoverCommand(cluster, environment, keep);
   addMendCommand(cluster, environment, keep);
@@ -88,7 +90,11 @@ const VIEWS: readonly {
     about:
       "Replica sets with their nodes: role, health, lag in frames, keys, load, memory; then the findings, each with what to do.",
     show(picture, style, findings) {
-      const head = [headline(picture, style, findings), ...backupLine(picture, findings, style)];
+      const head = [
+        headline(picture, style, findings),
+        ...backupLine(picture, findings, style),
+        ...formatLine(picture),
+      ];
       const parts = [
         `${head.join("\n")}\n`,
         statusTable(picture, style),
@@ -122,7 +128,12 @@ function addViews(cluster: Command, environment: ToolEnvironment, keep: Keep): v
         const findings = findingsIn(picture);
         const causes = causesIn(picture);
         const text = show(picture, styleFor(stdout, variables), findings);
-        const json = { ...pictureJson(picture), findings, ...(causes.length > 0 && { causes }) };
+        const json = {
+          ...pictureJson(picture),
+          data: wayBackOf(picture),
+          findings,
+          ...(causes.length > 0 && { causes }),
+        };
         stdout.write(flags.json ? `${JSON.stringify(json, null, 2)}\n` : text);
         keep(picture.isOk ? EXIT_OK : EXIT_FAILED);
       });

@@ -142,6 +142,7 @@ describe("a cluster without users", () => {
     world.register(2, "0.11.0");
     expect(() => set("+ft.config|get")).toThrow("does not know the rule '+ft.config|get'");
     expect(() => set("+trial")).toThrow("does not know the rule '+trial'");
+    expect(() => set("-finalize")).toThrow("does not know the rule '-finalize'");
     set("+@all -feed");
     expect(world.document!.users).toEqual([["alice", "on +@all -feed"]]);
   });

@@ -6,6 +6,7 @@
  * repository (execution/saves.ts).
  */
 
+import { FORMATS, rowOfFormat } from "../../../base/record/formats.ts";
 import type { ServerContext } from "../../../execution/handler.ts";
 import type { Loading } from "../../../execution/loading.ts";
 import { lengthMax } from "../../shared/string-length.ts";
@@ -132,6 +133,18 @@ function logFields({ clock, config, store }: ServerContext): InfoField[] {
   ];
 }
 
+function formatFields({ store }: ServerContext): InfoField[] {
+  const { since, brings } = rowOfFormat(store.housekeeping.directoryFormat);
+  const latest = FORMATS.at(-1)!;
+  return [
+    ["data_format", store.log.format],
+    ["data_format_latest", latest.format],
+    ["data_format_latest_since", latest.since],
+    ["data_oldest_version", since],
+    ["data_oldest_version_for", brings],
+  ];
+}
+
 export function dkvFields(server: ServerContext, reading = server.memory.read()): InfoField[] {
   const { tables, unresolvedCount } = server.store.statistics;
   const { cache } = tables;
@@ -139,6 +152,7 @@ export function dkvFields(server: ServerContext, reading = server.memory.read())
   const { account } = server;
   return [
     ["dkv_version", DKV_VERSION],
+    ...formatFields(server),
     ["slot_hash", server.store.slotHash],
     ["value_bytes_max", lengthMax({ server, store: server.store })],
     ...tableFields(server),

@@ -1,0 +1,163 @@
+/** `cluster finalize`: ends an upgrade, and so closes the way back. Also what `cluster status` says about that way. */
+
+import type { Command } from "commander";
+import { addConnectionOptions, type ConnectionFlags } from "../client/connection-options.ts";
+import { errorOf, formatAddress } from "../client/resp-client.ts";
+import type { ToolEnvironment } from "../environment.ts";
+import { askAgreement, canAsk } from "../terminal/agreement.ts";
+import { EXIT_FAILED, EXIT_NOT_DONE, EXIT_OK, ToolError } from "../tool-error.ts";
+import { shortId, writerOf } from "./cluster-names.ts";
+import {
+  type AskedNode,
+  allNodes,
+  askedNodes,
+  type ClusterCamera,
+  type ClusterPicture,
+  withCamera,
+} from "./cluster-picture.ts";
+
+const FINALIZE_MS = 60_000;
+const UNCHANGED = "Nothing has changed.";
+
+export interface WayBack {
+  /** The highest format of any node's log. */
+  readonly format: number;
+  /** True if all sets with slots have the latest format that their primaries read. */
+  readonly isFinalized: boolean;
+  /** The oldest version of dkv that opens the directories of all nodes that report their format. */
+  readonly oldestVersion: string;
+  /** What the versions before that one lack. */
+  readonly closedBy: string;
+}
+
+const formatOf = ({ info }: AskedNode): number => Number(info.get("data_format") ?? 0);
+const latestOf = ({ info }: AskedNode): number => Number(info.get("data_format_latest") ?? 0);
+const oldestOf = ({ info }: AskedNode): string => info.get("data_oldest_version") ?? "";
+const hasLatest = (node: AskedNode | undefined): boolean =>
+  node !== undefined && formatOf(node) > 0 && formatOf(node) === latestOf(node);
+
+/** Spares have no data. */
+function holdersIn(picture: ClusterPicture): readonly AskedNode[] {
+  return picture.isStandalone ? picture.others : allNodes(picture);
+}
+
+/** Returns undefined if no node with data reports its format: those before 0.13.0 do not. */
+export function wayBackOf(picture: ClusterPicture): WayBack | undefined {
+  const told = holdersIn(picture).filter((node) => formatOf(node) > 0);
+  const [newest] = told.toSorted((a, b) =>
+    oldestOf(b).localeCompare(oldestOf(a), "en", { numeric: true }),
+  );
+  if (newest === undefined) return undefined;
+  const sets = picture.sets.filter(({ slots }) => slots.length > 0);
+  // During a failover the other nodes speak for their set.
+  const speakers = sets.map((set) => [writerOf(set), ...set.nodes].find((it) => it?.isReachable));
+  return {
+    format: Math.max(...told.map(formatOf)),
+    isFinalized: (picture.isStandalone ? told : speakers).every(hasLatest),
+    oldestVersion: oldestOf(newest),
+    closedBy: newest.info.get("data_oldest_version_for")!,
+  };
+}
+
+function wayBackText({ format, isFinalized, oldestVersion, closedBy }: WayBack): string {
+  const state = isFinalized ? "finalized" : "not finalized";
+  return `data format ${format}, ${state}: dkv ${oldestVersion} or later opens it (${closedBy})`;
+}
+
+/** Returns the line of `cluster status`, if the format is known. */
+export function formatLine(picture: ClusterPicture): string[] {
+  const wayBack = wayBackOf(picture);
+  return wayBack === undefined ? [] : [wayBackText(wayBack)];
+}
+
+export function addFinalizeCommand(
+  cluster: Command,
+  environment: ToolEnvironment,
+  keep: (status: number) => void,
+): void {
+  const { command } = environment;
+  const finalizing = addConnectionOptions(cluster.command("finalize"))
+    .description(
+      "Ends an upgrade: raises the data to the latest format, which older versions cannot open. Also for a standalone server.",
+    )
+    .option("-y, --yes", "do not ask")
+    .addHelpText(
+      "after",
+      `
+Until then the previous version can start again, and features that need the format are off. All nodes must run, and be upgraded.
+Clients are served meanwhile. After an interruption, the same command continues.
+
+On a terminal you are asked whether to continue; elsewhere it needs --yes.
+Exit status: 0 finalized, 1 a node is older, is down or refuses, 2 nothing was done.
+
+Example:
+  ${command} cluster finalize -p 7000`,
+    );
+  finalizing.action(async () => {
+    const flags = finalizing.opts<ConnectionFlags & { yes?: boolean }>();
+    const run = (camera: ClusterCamera) => finalize(camera, environment, flags.yes === true);
+    keep(await withCamera(flags, environment, run));
+  });
+}
+
+function refusal(problem: string, hint: string): ToolError {
+  return new ToolError(problem, { hint, exitCode: EXIT_FAILED });
+}
+
+/** Returns the primaries. Throws ToolError if a node is older or down, or a set has none. */
+function primariesOf(picture: ClusterPicture): readonly AskedNode[] {
+  const name = (node: AskedNode) =>
+    picture.isStandalone ? "the server" : `node ${shortId(node.id)} (${formatAddress(node)})`;
+  // A spare that is gone has no data, and gets none before its upgrade.
+  const nodes = [...allNodes(picture), ...picture.others.filter(({ health }) => health !== "fail")];
+  const silent = nodes.find(({ info }) => info.size === 0);
+  if (silent !== undefined)
+    throw refusal(
+      `${name(silent)} ${silent.problem === undefined ? "is down" : `refuses: ${silent.problem}`}`,
+      "All nodes have to answer. Start it, or run `cluster forget` if it is gone for good.",
+    );
+  const latest = Math.max(1, ...askedNodes(picture).map(latestOf));
+  const older = nodes.find((node) => latestOf(node) < latest);
+  if (older !== undefined)
+    throw refusal(`${name(older)} runs dkv ${older.info.get("dkv_version")}`, "Upgrade it first.");
+  const writers = picture.isStandalone ? picture.others : picture.sets.map(writerOf);
+  if (writers.length === 0 || !writers.every((writer) => writer !== undefined))
+    throw refusal("a replica set has no primary", "Try again when `cluster check` passes.");
+  return writers;
+}
+
+/** Returns the exit status. */
+async function finalize(
+  camera: ClusterCamera,
+  environment: ToolEnvironment,
+  isAgreed: boolean,
+): Promise<number> {
+  const say = (line: string) => environment.stdout.write(`${line}\n`);
+  const picture = await camera.takeAny();
+  const primaries = primariesOf(picture);
+  const before = wayBackOf(picture)!;
+  if (!before.isFinalized) {
+    const { info } = primaries[0]!;
+    say(wayBackText(before));
+    say(
+      `Finalizing raises it to format ${info.get("data_format_latest")}. Versions before ${info.get("data_format_latest_since")} then refuse the data, and later backups of it.`,
+    );
+    if (!isAgreed && !canAsk(environment))
+      throw new ToolError("nothing was changed: finalizing needs your agreement", {
+        hint: "To close the way back, add --yes.",
+      });
+    if (!isAgreed && !(await askAgreement(environment, "Close the way back?"))) {
+      say(UNCHANGED);
+      return EXIT_NOT_DONE;
+    }
+  }
+  // A primary may have the format from an interrupted run, without a commit. So each one is asked in any case.
+  for (const primary of primaries) {
+    const client = await camera.clientOf(primary);
+    const error = errorOf(await client.request(["FINALIZE"], FINALIZE_MS));
+    if (error !== undefined)
+      throw refusal(`${formatAddress(primary)} answers: ${error}`, "Then run this command again.");
+  }
+  for (const line of formatLine(await camera.takeAny())) say(line);
+  return EXIT_OK;
+}

@@ -1,0 +1,179 @@
+/**
+ * An upgrade, the way back, and `cluster finalize`, with real processes. The old release is today's, and the new one a made-up
+ * later one. If DKV_TEST_EARLIER names the program of an earlier release, that is the old one, and today's the new one.
+ */
+import { afterEach, expect, setDefaultTimeout, test } from "bun:test";
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import { FORMAT_MAX } from "../../src/wal/frame.ts";
+import {
+  type ClusterProcess,
+  DkvCluster,
+  type DkvClusterOptions,
+  until,
+} from "../support/dkv-cluster.ts";
+import { DKV } from "../support/dkv-program.ts";
+import { runCommand, runDkv } from "../support/managed-dkv.ts";
+
+type Release = "old" | "new";
+
+const EARLIER = process.env["DKV_TEST_EARLIER"];
+const LATER_RELEASE = join(import.meta.dirname, "../support/later-release.ts");
+const NEW_FORMAT = EARLIER === undefined ? FORMAT_MAX + 1 : FORMAT_MAX;
+const OLD_DKV = EARLIER === undefined ? DKV : [EARLIER];
+
+/** Writes of each type and kind of record. `#` stands for the round. */
+const WRITES = [
+  ...["SETRANGE {a}text 999 #", "APPEND {a}text #", "EXPIRE {a}text 100000", "INCR {a}rounds"],
+  ...["HSET {a}hash f# 1", "HEXPIRE {a}hash 100000 FIELDS 1 f#", "RPUSH {a}list a b"],
+  ...["BLPOP {a}list 1", "SADD {a}set #", "ZADD {a}sorted # m#", "XADD {a}stream * a #"],
+  ...[
+    "PFADD {a}visitors #",
+    "JSON.SET {a}doc $ [#]",
+    "BF.ADD {a}filter #",
+    "TS.ADD {a}series # nan",
+  ],
+  ...[
+    "FT.CREATE index# PREFIX 1 {a}hash SCHEMA f1 NUMERIC",
+    "COPY {a}set {a}copy#",
+    "DEL {a}copy#",
+  ],
+  "EVAL return(redis.call('INCR',KEYS[1])) 1 {a}script",
+  ...["MULTI", "INCR {a}transaction", "EXEC"],
+];
+
+setDefaultTimeout(600_000);
+
+let cluster: DkvCluster;
+afterEach(() => cluster?.stop());
+
+const formatOf = ({ directory }: ClusterProcess): number =>
+  JSON.parse(readFileSync(join(directory, "IDENTITY"), "utf8")).format;
+const finalized = () => cluster.nodes.map((node) => formatOf(node) === NEW_FORMAT);
+const tool = (name: string, ...flags: string[]) =>
+  runDkv(["cluster", name, "-p", `${cluster.nodes[0]!.port}`, ...flags]);
+const status = async () => JSON.parse((await tool("status", "--json")).stdout);
+
+function launch(node: ClusterProcess, release: Release, flags: string[] = []): ClusterProcess {
+  node.program = release === "old" ? EARLIER : undefined;
+  node.preload = release === "new" && EARLIER === undefined ? LATER_RELEASE : undefined;
+  node.launch(flags);
+  return node;
+}
+
+async function found(options: DkvClusterOptions, releases: readonly Release[]): Promise<void> {
+  cluster = await DkvCluster.start({ ...options, absent: releases.length });
+  for (const release of releases) launch(cluster.prepare(), release);
+  await untilWritten();
+}
+
+/** Waits until each node takes a write for the keys of either half of the slots, and sees no node down. */
+async function untilWritten(): Promise<void> {
+  for (const node of cluster.nodes)
+    await until("a node takes writes", async () => {
+      const replies = await node.pipeline(["a", "b", "c", "d"].map((key) => ["SET", key, "1"]));
+      return `${replies}` === "OK,OK,OK,OK" && !`${await node.askMap("NODES")}`.includes("fail");
+    });
+}
+
+async function change(nodes: readonly ClusterProcess[], release: Release): Promise<void> {
+  for (const node of nodes) {
+    await node.kill();
+    launch(node, release);
+    await untilWritten();
+  }
+}
+
+/** Each node gets the writes, so most of them are forwarded. */
+async function writeEverywhere(): Promise<void> {
+  for (const node of cluster.nodes) {
+    const round = `${Number(await node.ask("GET", "{a}rounds")) + 1}`;
+    const replies = await node.pipeline(
+      WRITES.map((line) => line.replaceAll("#", round).split(" ")),
+    );
+    expect(replies.filter((reply) => `${reply}`.startsWith("-"))).toEqual([]);
+    expect(replies.at(-1)).toEqual([Number(round)]);
+  }
+}
+
+test("an upgrade can be taken back until it is finalized, and the old release then refuses the data", async () => {
+  const flags = ["--cluster-mode", "plain"];
+  await found({ sets: 1, nodesPerSet: 3, writeQuorum: 2, flags }, ["old", "old", "old"]);
+  const [first, second, last] = cluster.nodes as [ClusterProcess, ClusterProcess, ClusterProcess];
+  await writeEverywhere();
+  await change([first, second], "new");
+  const tooEarly = await tool("finalize", "--yes");
+  expect([tooEarly.exitCode, tooEarly.stderr]).toEqual([
+    1,
+    expect.stringContaining(`:${last.port}) runs dkv`),
+  ]);
+  await change([last], "new");
+  await writeEverywhere();
+  expect((await status()).data).toMatchObject({ format: NEW_FORMAT - 1, isFinalized: false });
+
+  await change(cluster.nodes, "old");
+  await writeEverywhere();
+  await change(cluster.nodes, "new");
+  const writer = await cluster.writerOf("a");
+  const replica = [second, last].find((node) => node !== writer)!;
+  expect(await replica.ask("FINALIZE")).toContain("is for the primary");
+  await replica.kill();
+  expect((await tool("finalize", "--yes")).stderr).toContain(`:${replica.port}) is down`);
+  await until("the node has failed", async () =>
+    `${await writer.askMap("NODES")}`.includes("fail"),
+  );
+  expect(await writer.ask("FINALIZE")).toContain(`:${replica.port} is down`);
+  await change([replica], "new");
+  expect(await tool("finalize")).toMatchObject({ exitCode: 2 });
+  expect(finalized()).toEqual([false, false, false]);
+
+  expect(await tool("finalize", "--yes")).toMatchObject({ exitCode: 0, stderr: "" });
+  // No write has followed, so only the frame of FINALIZE has the format.
+  await Promise.all(cluster.nodes.map((node) => node.kill()));
+  for (const node of cluster.nodes) if (node !== writer) launch(node, "new");
+  await cluster.untilServing();
+  await change([writer], "new");
+  await writeEverywhere();
+  expect((await tool("status")).stdout).toContain(`data format ${NEW_FORMAT}, finalized`);
+  expect(await tool("finalize")).toMatchObject({ exitCode: 0 });
+  expect(await first.ask("GET", "{a}script")).toBe("12");
+
+  await last.kill();
+  launch(last, "old");
+  await until("the old release has ended", async () => !last.isRunning);
+  const words = `format ${NEW_FORMAT} is of a newer version of dkv`;
+  expect(last.output).toContain(words);
+  expect((await runCommand([...OLD_DKV, "check", last.directory])).stdout).toContain(words);
+  await change([last], "new");
+});
+
+test("a cluster that an older node has helped to form is not finalized, nor by a new set; finalizing covers all sets, and later ones", async () => {
+  await found({ sets: 2, nodesPerSet: 1, writeQuorum: 1 }, ["new", "old"]);
+  await change([cluster.nodes[1]!], "new");
+  const addSet = async () => {
+    const node = launch(cluster.prepare(), "new", ["--cluster-auto-rebalance", "yes"]);
+    await until("the new set has some slots", async () =>
+      /myself.* connected \d/.test(`${await node.askMap("NODES")}`),
+    );
+    await node.ask("CONFIG", "SET", "cluster-auto-rebalance", "no");
+    await until("no slots move", async () => {
+      await node.ask("CLUSTER", "ABORT", "ALL");
+      return `${await node.ask("CLUSTER", "MOVES")}` === "";
+    });
+    await untilWritten();
+  };
+  await addSet();
+  expect(finalized()).toEqual([false, false, false]);
+  expect(await tool("finalize", "--yes")).toMatchObject({ exitCode: 0, stderr: "" });
+  expect(finalized()).toEqual([true, true, true]);
+  await addSet();
+  expect(finalized()).toEqual([true, true, true, true]);
+});
+
+test("a new cluster is finalized before its first write", async () => {
+  cluster = await DkvCluster.start({ sets: 2, nodesPerSet: 2, writeQuorum: 2 });
+  await until("all logs have the format", async () =>
+    cluster.nodes.every((node) => formatOf(node) === FORMAT_MAX),
+  );
+  expect((await status()).data).toMatchObject({ format: FORMAT_MAX, isFinalized: true });
+});
