@@ -3,6 +3,7 @@
  *
  *   bun src/main.ts [config-file] [--directive value …]      the server
  *   bun src/main.ts server [config-file] …                   the same; also redis-server and valkey-server
+ *   bun src/main.ts gateway [config-file] …                  a node without data, beside an application
  *   bun src/main.ts check <dir>                              reads every byte of a data directory and reports
  *   bun src/main.ts export <dir> <file>                      writes the data as a file that Redis loads
  *   bun src/main.ts restore <repository> --dir <dir>         fills a directory with any moment of a backup
@@ -17,6 +18,7 @@ import { existsSync, mkdirSync, mkdtempSync, rmSync, statSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, resolve as resolvePath } from "node:path";
 import packageJson from "../package.json" with { type: "json" };
+import { configureGateway, gatewayHelp } from "./app/gateway/gateway-config.ts";
 import { divideMemory } from "./app/node/memory-plan.ts";
 import { openRing } from "./app/node/multiplexing.ts";
 import type { NodeParts, RunningNode } from "./app/node/node-parts.ts";
@@ -56,6 +58,8 @@ const SERVER_NAMES = /(^|\/)(redis|valkey)-server$/;
 /** How the program is started, as help and hints show it: the launcher says what it is called. */
 const COMMAND = process.env["DKV_COMMAND"] ?? "dkv";
 
+type ServerKind = "server" | "gateway";
+
 /** The node that `config` describes. Its parts are made here, from the real clock, disk and network. */
 async function startNode(config: Config, parts: NodeParts): Promise<RunningNode> {
   const warmUp = new WarmUp(parts, parts.logger.child("server"));
@@ -89,6 +93,23 @@ async function startNode(config: Config, parts: NodeParts): Promise<RunningNode>
     node.member?.role === "replica" && !server.isStopping ? server.context.store : undefined,
   );
   return node;
+}
+
+async function startGateway(
+  config: Config,
+  parts: Omit<NodeParts, "executor">,
+): Promise<RunningNode> {
+  const [{ linkSettings }, { openCoordinator }, { GatewayServer }] = await Promise.all([
+    import("./app/node/cluster-settings.ts"),
+    import("./app/node/open-coordinator.ts"),
+    import("./app/gateway/gateway-server.ts"),
+  ]);
+  const { clock, host } = parts;
+  const settings = linkSettings(config, { addresses: host.addresses, readText: readTextFile });
+  const logger = parts.logger.child("cluster");
+  logger.info({ zookeeper: config.get("zookeeper") }, "a gateway: looking for the cluster");
+  const coordinator = openCoordinator(config, { clock, logger, random: Math.random });
+  return GatewayServer.start(parts, settings, coordinator);
 }
 
 /** Loaded only where it is asked for: a server without it starts sooner. */
@@ -169,18 +190,29 @@ function openFileSystem(clock: Clock, log: Logger): DiskFileSystem {
   return fileSystem;
 }
 
-async function serve(sources: ConfigSources, config: Config, logger: RootLogger): Promise<void> {
+/** Throws StartupError. */
+function takeDirectory(fileSystem: DiskFileSystem, directory: string): DirectoryLock {
+  makeDataDirectory(directory);
+  const lock = DirectoryLock.acquire(directory, STORE_FOLDERS);
+  // A node of a cluster would join before it opens its store.
+  refuseUnfinishedRestore(fileSystem, directory);
+  finishLeaving(fileSystem, directory);
+  return lock;
+}
+
+async function serve(
+  kind: ServerKind,
+  sources: ConfigSources,
+  config: Config,
+  logger: RootLogger,
+): Promise<void> {
   const ring = openRing(config, logger.child("server"));
   const clock = ring?.clock ?? new SystemClock();
   const tlsSetup = TlsSetup.open({ config, clock, logger: logger.child("tls") });
   const tls = tlsSetup?.credentials;
   const fileSystem = openFileSystem(clock, logger.child("server"));
   const directory = config.get("dir");
-  makeDataDirectory(directory);
-  const lock = DirectoryLock.acquire(directory, STORE_FOLDERS);
-  // A node of a cluster would join before it opens its store.
-  refuseUnfinishedRestore(fileSystem, directory);
-  finishLeaving(fileSystem, directory);
+  const lock = kind === "gateway" ? undefined : takeDirectory(fileSystem, directory);
   const log = logger.child("server");
   for (const warning of config.warnings) log.warn({}, warning);
   const tellManager = announceProcess(config, log);
@@ -210,7 +242,7 @@ async function serve(sources: ConfigSources, config: Config, logger: RootLogger)
     await node?.stop();
     http?.stop();
     if (restarting === "without data") giveUpData(fileSystem, directory);
-    lock.release();
+    lock?.release();
     log.info({}, "stopped");
     if (isEnding) process.exit(0);
     restartProgram();
@@ -229,13 +261,8 @@ async function serve(sources: ConfigSources, config: Config, logger: RootLogger)
     logger.reopen();
     tlsSetup?.reload();
   });
-  node = await startNode(config, {
+  const parts = {
     ...{ config, logger, clock, ring, tls, fileSystem, directory, plan, onFatal },
-    executor: await startStorageWorkers(
-      Math.max(LOADED_BYTES_MIN, config.memoryBytes),
-      tableFiles,
-      log,
-    ),
     account: new MemoryAccount(config.memoryBytes),
     host,
     processMemory: new SystemProcessMemory(),
@@ -243,7 +270,13 @@ async function serve(sources: ConfigSources, config: Config, logger: RootLogger)
     random: randomBytes,
     onShutdown: requestStop,
     restart: { whyNot: () => whyNoReload(sources), begin: restart, force },
-  });
+  };
+  const workerBytes = Math.max(LOADED_BYTES_MIN, config.memoryBytes);
+  const startWorkers = () => startStorageWorkers(workerBytes, tableFiles, log);
+  node =
+    kind === "gateway"
+      ? await startGateway(config, parts)
+      : await startNode(config, { ...parts, executor: await startWorkers() });
   http?.serve(node.server);
   const ports = { port: node.port, tlsPort: config.get("tls-port") || undefined };
   log.info({ ...ports, pid: process.pid, maxmemory: config.memoryBytes, dir: directory }, "ready");
@@ -392,6 +425,7 @@ async function playground(argv: readonly string[]): Promise<never> {
 
 const SUBCOMMANDS: Readonly<Record<string, (argv: readonly string[]) => Promise<void>>> = {
   server: ([, ...argv]) => startServer(argv),
+  gateway: ([, ...argv]) => startServer(argv, "gateway"),
   check: ([, ...argv]) => check(argv),
   repair: ([, ...argv]) => repair(argv),
   users: ([, ...argv]) => users(argv),
@@ -434,25 +468,29 @@ async function adviceFor(error: Error, directory: string): Promise<string> {
     : "";
 }
 
-async function startServer(argv: readonly string[]): Promise<void> {
-  const information = informationFor(argv, COMMAND, packageJson.version);
+async function startServer(argv: readonly string[], kind: ServerKind = "server"): Promise<void> {
+  const wantsHelp = kind === "gateway" && argv.some((word) => word === "--help" || word === "-h");
+  const information = wantsHelp
+    ? gatewayHelp(COMMAND)
+    : informationFor(argv, COMMAND, packageJson.version);
   if (information !== undefined) {
     process.stdout.write(information);
     return;
   }
   const sources = { argv, environment: process.env };
   const config = Config.load(sources);
+  if (kind === "gateway") configureGateway(config);
   if (config.get("daemonize") && findServiceManager(config) === undefined) {
     if (argv[0] === "-")
       throw new StartupError(
         "daemonize yes needs a configuration file or none, not standard input",
       );
-    process.exit(await startInBackground(["server", ...argv, "--daemonize", "no"]));
+    process.exit(await startInBackground([kind, ...argv, "--daemonize", "no"]));
   }
   const logger = createLogger({ level: config.get("loglevel"), file: config.get("logfile") });
   config.onChange("loglevel", (level) => logger.setLevel(level));
   try {
-    await serve(sources, config, logger);
+    await serve(kind, sources, config, logger);
   } catch (error) {
     if (!(error instanceof CorruptionError) && !(error instanceof DiskError)) throw error;
     const advice = await adviceFor(error, config.get("dir"));

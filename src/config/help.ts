@@ -57,6 +57,7 @@ Usage: ${command} [server] [file | -] [--name value ...] [--name=value ...]
 
 Commands, each with its own --help:
   server      the server, as without a command; also called redis-server and valkey-server
+  gateway     a node without data, beside an application: its connections outlast failovers
   cli         a client for terminals and scripts: ${command} cli -p 7000 GET key
   cluster     shows a cluster: status, nodes, slots, watch, moves
               sets it up on three machines: init, apply, install

@@ -5,7 +5,7 @@
  * A new directive does not compile until it is in SCOPES. It is shared if a client could tell by a reply, or by stored data, which
  * node is the primary. A shared directive needs a probe in test/routing/pubsub/directive-probes.ts.
  */
-import { DIRECTIVE_NAMES, type DirectiveName } from "./directives.ts";
+import { DIRECTIVE_NAMES, DIRECTIVES, type DirectiveName } from "./directives.ts";
 
 interface Scope {
   readonly isShared: boolean;
@@ -234,4 +234,9 @@ export const SCOPES: Readonly<Record<DirectiveName, Scope>> = {
 
 export const SHARED_DIRECTIVES: ReadonlySet<DirectiveName> = new Set(
   DIRECTIVE_NAMES.filter((name) => SCOPES[name].isShared),
+);
+
+/** A gateway takes these from the primary. */
+export const GATEWAY_DIRECTIVES: readonly DirectiveName[] = [...SHARED_DIRECTIVES].filter(
+  (name) => !DIRECTIVES[name].isSecret,
 );

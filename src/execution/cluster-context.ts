@@ -14,7 +14,7 @@ import type { Config } from "../config/config.ts";
 import { POSITIONS } from "../store/keyspace/scan.ts";
 import type { Client } from "./client.ts";
 import type { Authority } from "./node-authority.ts";
-import type { OtherNodes, SharedChanges } from "./other-nodes.ts";
+import type { NodeAnswer, OtherNodes, SharedChanges } from "./other-nodes.ts";
 import type { Router } from "./router.ts";
 import type { SentinelFollowers } from "./shown-role.ts";
 
@@ -35,7 +35,25 @@ export interface MoveControl
   progress(): MoveProgress | undefined;
 }
 
+export interface GatewayDescription {
+  readonly id: string;
+  /** The name of its machine, and its port for clients. */
+  readonly address: string;
+  readonly version: string;
+}
+
+/** The gateways of the cluster, without this process (server/gateways). */
+export interface Gateways {
+  /** Those with a link to this node. */
+  readonly linked: readonly GatewayDescription[];
+  /** Has them run an encoded request. Returns the replies of those that answer in time. */
+  ask(request: readonly Buffer[]): Promise<NodeAnswer[]>;
+}
+
 export interface NodeView {
+  /** True for `dkv gateway`. It is in no topology, so no node listens to it. */
+  readonly isGateway?: boolean | undefined;
+  readonly gateways?: Gateways | undefined;
   /** 40 hexadecimal digits. */
   readonly id: string;
   readonly topology: CurrentTopology;

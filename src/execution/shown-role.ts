@@ -43,6 +43,7 @@ interface RoleServer {
   readonly config: Config;
   readonly cluster:
     | {
+        readonly isGateway?: boolean | undefined;
         readonly topology: { readonly isPlain: boolean };
         readonly sentinelFollowers: SentinelFollowers;
       }
@@ -51,6 +52,7 @@ interface RoleServer {
 
 /** Returns true if INFO and HELLO present the replica set to this client as one primary. */
 export function isShownAsPrimary({ cluster, config }: RoleServer, client: Client): boolean {
+  if (cluster?.isGateway) return true;
   if (cluster?.topology.isPlain !== true) return false;
   const wanted = config.get("cluster-announce-role");
   if (wanted !== "auto") return wanted === "primary";

@@ -227,7 +227,7 @@ export class HttpPort {
     if (context.store.feeds.sources.isLoading) return "loading";
     if (context.store.housekeeping.health.state === "stalled")
       return "the disk is stalled: a read, write or sync does not return";
-    if (context.users.lease.isCurrent) return whyNotReady(context);
+    if (context.users.lease.isCurrent || context.cluster?.isGateway) return whyNotReady(context);
     return context.cluster?.topology.isLost ? CLUSTER_LOST : "this node cannot confirm its users";
   }
 

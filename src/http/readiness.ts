@@ -17,6 +17,8 @@
  */
 import { CLUSTER_LOST } from "../cluster/current-topology.ts";
 import type { Shortfall } from "../cluster/replication-status.ts";
+import type { Users } from "../execution/access/users.ts";
+import type { ClusterContext } from "../execution/cluster-context.ts";
 import type { ServerContext } from "../execution/handler.ts";
 
 /** Far longer than a failover. */
@@ -30,13 +32,23 @@ const SHORTFALLS: Readonly<Record<Shortfall, string>> = {
   learner: "this node is not a member of its replica set yet",
 };
 
+/** A gateway serves without ZooKeeper, and while any replica set does. */
+function whyGatewayNotReady(cluster: ClusterContext, users: Users): string | undefined {
+  if (!users.lease.isCurrent) return users.unconfirmed.replace(/^[A-Z]+ /, "");
+  const { sets } = cluster.topology.value;
+  if (sets.some((set) => cluster.unservedMs(set) <= UNSERVED_MS_MAX)) return undefined;
+  return "this gateway reaches no primary: read its log";
+}
+
 /** Returns the reason in a few words, or undefined if the node is ready. */
 export function whyNotReady(
-  context: Pick<ServerContext, "cluster" | "clock" | "startedMs">,
+  context: Pick<ServerContext, "cluster" | "clock" | "startedMs"> &
+    Partial<Pick<ServerContext, "users">>,
 ): string | undefined {
   const { cluster, clock, startedMs } = context;
   if (cluster === undefined) return undefined;
   const topology = cluster.topology.value;
+  if (cluster.isGateway) return whyGatewayNotReady(cluster, context.users!);
   const status = cluster.replication.status();
   if (status.isServing) return undefined;
   if (cluster.topology.isLost) return CLUSTER_LOST;

@@ -24,7 +24,7 @@ import { type SlotHash, slotOfKeySlot, slotOfName } from "../base/slots/slot.ts"
 import { CLUSTER_LOST } from "../cluster/current-topology.ts";
 import type { SlotRun, TopologySet } from "../cluster/topology.ts";
 import type { Config } from "../config/config.ts";
-import { UNCONFIRMED, type Users } from "../execution/access/users.ts";
+import type { Users } from "../execution/access/users.ts";
 import type { BlockedClients } from "../execution/clients/blocked-clients.ts";
 import type { Transaction } from "../execution/clients/transaction.ts";
 import {
@@ -56,6 +56,12 @@ import {
 } from "./forward-plans.ts";
 import type { Forwarder, ForwardUnit, RoutedNode } from "./forward-unit.ts";
 import { Forwarding, SLOT_NOT_SERVED } from "./forwarding.ts";
+import {
+  isForPrimary,
+  MIXED_DIRECTIVES,
+  NOT_AT_GATEWAY,
+  placeOfDirectives,
+} from "./gateway/gateway-route.ts";
 import type { ForwardPlan, Lane } from "./lane.ts";
 import { MapReaders } from "./map-readers.ts";
 import { ReplicaReads, type ReplicaReadsParts } from "./reads/replica-reads.ts";
@@ -288,8 +294,10 @@ export class ClusterRouter implements Router {
     if (!this.#users.lease.isCurrent && client.routing?.isPeer !== true)
       return this.#waitForUsers(spec);
     if (client.isFeed) return routeFeed(this.#node, client, spec, this.#slotHash);
-    if (spec.has(FLAG_PUBSUB)) return this.#routeChannels(client, spec);
-    if (!spec.hasKeys) return this.#routeKeyless(client, spec);
+    if (spec.has(FLAG_PUBSUB))
+      return this.#routeAtGateway(client, spec) ?? this.#routeChannels(client, spec);
+    if (!spec.hasKeys)
+      return this.#routeAtGateway(client, spec) ?? this.#routeKeyless(client, spec);
     if (spec.name === "watch") return this.#routeWatch(client, spec);
     const slot = this.#isPlain ? PLAIN_SLOT : slotOfKeys(spec, client.request, this.#slotHash);
     if (slot === NO_SLOT) return spec.isScript ? this.#routeKeylessScript(client) : undefined;
@@ -297,12 +305,34 @@ export class ClusterRouter implements Router {
     return this.#routeSlot(client, spec, slot);
   }
 
+  /** Returns undefined if a gateway treats the command as a spare does. */
+  #routeAtGateway(client: RoutedClient, spec: CommandSpec): Route | undefined {
+    const { isGateway, topology } = this.#node;
+    if (!isGateway || client.routing?.isPeer === true) return undefined;
+    if (spec.needsNode) return refuse(() => NOT_AT_GATEWAY);
+    const place = this.#isPlain && spec.name === "config|set" && placeOfDirectives(client.request);
+    if (place === "both") return refuse(() => MIXED_DIRECTIVES);
+    if (client.transaction !== undefined) return undefined;
+    // It shows figures of the primary.
+    if (spec.name === "info") return this.#afterAllForwarded(client);
+    if (place !== "primary" && !isForPrimary(spec, topology)) return undefined;
+    const set = topology.value.ownerOf(PLAIN_SLOT);
+    // In a sharded cluster the client's other commands have lanes of their own.
+    const joinsLane = this.#isPlain && place !== "primary";
+    return (
+      (joinsLane
+        ? this.#afterForwarded(client, PLAIN_SLOT, true)
+        : this.#afterAllForwarded(client)) ??
+      this.#forwardCommand(client, PLAIN_SLOT, set, !joinsLane || hasLarge(client.request))
+    );
+  }
+
   #waitForUsers(spec: CommandSpec): Route | undefined {
     if (this.#node.topology.isLost) {
       const code = this.#isPlain ? "TRYAGAIN" : "CLUSTERDOWN";
       return spec.isForOrphans ? undefined : refuse(() => `${code} ${CLUSTER_LOST}`);
     }
-    if (this.#users.isUnconfirmed) return refuse(() => UNCONFIRMED);
+    if (this.#users.isUnconfirmed) return refuse(() => this.#users.unconfirmed);
     return { kind: "wait", wait: () => this.#users.lease.changed() };
   }
 
@@ -347,6 +377,12 @@ export class ClusterRouter implements Router {
     const { runs } = this.#node.topology.value;
     const { routing, transaction } = client;
     if (transaction !== undefined) return undefined;
+    if (this.#node.isGateway) {
+      const first = this.#node.topology.value.ownerOf(PLAIN_SLOT);
+      return (
+        this.#afterAllForwarded(client) ?? this.#forwardCommand(client, PLAIN_SLOT, first, true)
+      );
+    }
     if (routing?.isReadonly === true || routing?.readMode === "stale")
       return this.#afterAllForwarded(client) ?? this.reads.routeUnbound(client, false);
     if (runs.length !== 1) return undefined;
@@ -426,6 +462,9 @@ export class ClusterRouter implements Router {
     if (set !== undefined && set !== topology.value.setOf(id))
       return this.#moved(client, slot, set);
     const isSent = spec.isPublishing && client.transaction === undefined;
+    // A gateway's message must not overtake a command that the gateway has to send again.
+    if (isSent && client.routing?.isPeer === true && client.routing.refusedSlots.has(PLAIN_SLOT))
+      return refusePeer(client.routing, PLAIN_SLOT);
     return isSent ? this.#afterAllForwarded(client) : undefined;
   }
 
@@ -700,6 +739,12 @@ export class ClusterRouter implements Router {
     const watched = watchedSlotOf(client, this.#isPlain, this.#slotHash);
     let slot = slotOfTransaction(transaction, this.#isPlain, this.#slotHash);
     if (slot === NO_SLOT) slot = watched;
+    const goesOn = (spec: CommandSpec) =>
+      spec.isScript ||
+      isForPrimary(spec, this.#node.topology) ||
+      (this.#isPlain && spec.name === "config|set");
+    if (slot === NO_SLOT && this.#node.isGateway && transaction.specs.some(goesOn))
+      slot = PLAIN_SLOT;
     if (slot === SEVERAL_SLOTS || (watched !== NO_SLOT && watched !== slot))
       return refuse(() => CROSS_SLOT);
     const isOfNode = transaction.specs.some(

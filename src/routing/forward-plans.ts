@@ -8,6 +8,7 @@ import { elementsOf } from "../resp/reply-splitter.ts";
 import { encodeRequest, encodeWords } from "../resp/request-encoder.ts";
 import type { RoutedClient } from "./client-routing.ts";
 import { lostOwnersOf } from "./forwarding.ts";
+import { NO_RECEIVERS } from "./gateway/gateway-route.ts";
 import type { ForwardPlan } from "./lane.ts";
 import { LostOwners } from "./lost-owners.ts";
 import type { RemoteWatch } from "./remote-watch.ts";
@@ -48,6 +49,7 @@ export function commandPlan(
     bytes: encodeRequest(client.request),
     requests: 1,
     whenRefused: undefined,
+    whenUnknown: spec.isPublishing ? NO_RECEIVERS : undefined,
     finish,
   };
 }

@@ -435,6 +435,8 @@ export class Forwarding implements UnitListener {
       lane.isInDoubt ||= isInDoubt(outcome.bytes);
       clientOf(lane).routing!.deferral?.noteReply();
       this.#finish(unit, outcome.bytes);
+    } else if (outcome.kind === "unknown" && plan?.whenUnknown !== undefined) {
+      plan.finish(plan.whenUnknown);
     } else if (outcome.kind === "unknown" && unit.isWrite) {
       lane.isInDoubt = true;
       this.#finish(unit, UNKNOWN_REPLY);

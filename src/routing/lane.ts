@@ -50,6 +50,8 @@ export interface ForwardPlan {
   readonly again?: (brought: Set<string>) => ForwardPlan;
   /** Makes the reply to a refused unit; undefined if the unit is to be sent again. */
   readonly whenRefused: (() => Buffer) | undefined;
+  /** The reply to a unit that may have run, though it is no write; undefined if the unit is to be sent again. */
+  readonly whenUnknown?: Buffer | undefined;
   finish(reply: Buffer): void;
 }
 

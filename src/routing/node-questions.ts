@@ -14,7 +14,7 @@ const ANSWER_MS_MAX = 2000;
 const PASSED_ON_MS_MAX = 10_000;
 const MINUS = 0x2d;
 
-type AskingNode = Pick<RoutedNode, "id" | "topology" | "forwarder">;
+type AskingNode = Pick<RoutedNode, "id" | "topology" | "forwarder" | "gateways" | "isGateway">;
 
 export class NodeQuestions implements OtherNodes {
   readonly #node: AskingNode;
@@ -27,7 +27,8 @@ export class NodeQuestions implements OtherNodes {
 
   async ask(request: readonly Buffer[]): Promise<NodeAnswer[]> {
     const others = this.#node.topology.value.othersThan(this.#node.id);
-    const answers = (await Promise.all(others.map((to) => this.#askOne(to, request)))).flat();
+    const asked = others.map((to) => this.#askOne(to, request));
+    const answers = (await Promise.all([...asked, this.#node.gateways?.ask(request) ?? []])).flat();
     const error = answers.find(({ reply }) => reply[0] === MINUS)?.reply;
     if (error !== undefined) throw new Refusal(error.toString("latin1", 1, error.length - 2));
     return answers;
@@ -72,8 +73,9 @@ export class NodeQuestions implements OtherNodes {
   }
 
   get #writer(): TopologyNode | undefined {
-    const { id, topology } = this.#node;
-    const writer = topology.value.setOf(id)?.writer;
+    const { id, topology, isGateway } = this.#node;
+    const { value } = topology;
+    const writer = (isGateway ? value.ownerOf(PLAIN_SLOT) : value.setOf(id))?.writer;
     return writer?.id === id ? undefined : writer;
   }
 

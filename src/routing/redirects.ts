@@ -176,6 +176,7 @@ export class Redirects {
   /** Returns true if the client uses this node only. Then this node shows it the keys of the whole cluster. */
   isServedAlone(client: RoutedClient): boolean {
     if (this.#node.topology.isPlain) return client.routing?.isPeer !== true;
+    if (this.#node.isGateway) return true;
     // A client of the HTTP port asks no other node, whatever the cluster clients at its address do.
     if (client.routing?.kind === "local" && !client.routing.isReadonly) return true;
     if (!this.#reliesOnForwards(client)) return false;

@@ -327,12 +327,13 @@ export class Server {
   }
 
   #makeSharedState(
-    { id, topology }: RoutedNode,
+    { id, topology, isGateway }: RoutedNode,
     events: KeyEvents,
     scripts: ScriptRunner,
   ): SharedState {
     const { clock, config, logger } = this.#options;
-    return new SharedState({ nodeId: id, topology, clock, config, logger, events, scripts });
+    const node = { nodeId: id, topology, isGateway };
+    return new SharedState({ ...node, clock, config, logger, events, scripts });
   }
 
   #makeAuthority(node: RoutedNode): NodeAuthority {
@@ -586,6 +587,8 @@ function clusterContext(
 ): ClusterContext {
   return {
     id: node.id,
+    isGateway: node.isGateway,
+    gateways: node.gateways,
     topology: node.topology,
     authority: node.authority,
     replication: node.replication,

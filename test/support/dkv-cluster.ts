@@ -146,10 +146,42 @@ export class ClusterProcess extends LocalProcess {
   }
 }
 
+/** `dkv gateway`. Its directory stays empty. */
+export class GatewayProcess extends ClusterProcess {
+  readonly #flags: readonly string[];
+
+  constructor(directory: string, flags: readonly string[]) {
+    super(directory, []);
+    this.#flags = flags;
+  }
+
+  /** Does not wait until it answers. It always has `httpPort`. */
+  override launch(flags: readonly string[] = []): void {
+    const own = [
+      "--port",
+      `${this.port}`,
+      "--http-port",
+      `${this.httpPort}`,
+      "--dir",
+      this.directory,
+    ];
+    this.spawn([...dkvWith(this.preload), "gateway", ...own, ...this.#flags, ...flags]);
+  }
+
+  async untilReady(): Promise<void> {
+    const isReady = async () => {
+      if (!this.isRunning) throw new Error(`the gateway has ended: ${this.lastWords}`);
+      return /^(ok|ready)/i.test(await this.readiness());
+    };
+    await until("the gateway is ready", isReady, () => this.lastWords);
+  }
+}
+
 export class DkvCluster {
   readonly zookeeper: Zookeeper;
   /** Without those that a test has given up for good. */
   readonly nodes: ClusterProcess[] = [];
+  readonly gateways: GatewayProcess[] = [];
   /** A script that the nodes which are added from now on load before dkv. */
   preload: string | undefined;
   readonly slotHash: SlotHash;
@@ -158,6 +190,7 @@ export class DkvCluster {
   readonly #flags: readonly string[];
   readonly #hasHttp: boolean;
   readonly #hasSentinel: boolean;
+  readonly #gatewayFlags: readonly string[];
 
   private constructor(zookeeper: Zookeeper, options: DkvClusterOptions) {
     this.zookeeper = zookeeper;
@@ -167,6 +200,10 @@ export class DkvCluster {
     this.#hasSentinel = options.hasSentinel === true;
     this.#directory = mkdtempSync(join(tmpdir(), "dkv-cluster-"));
     const servers = zookeeper.servers.map(({ clientPort }) => `127.0.0.1:${clientPort}`);
+    this.#gatewayFlags = [
+      ...["--zookeeper", `${servers.join()}/dkv`, "--cluster-secret", "of the tests' nodes"],
+      ...["--bind", "127.0.0.1", "--loglevel", "verbose"],
+    ];
     this.#flags = [
       ...["--cluster-enabled", "yes", "--zookeeper", `${servers.join()}/dkv`],
       ...["--cluster-initial-sets", `${options.sets}`, "--cluster-secret", "of the tests' nodes"],
@@ -210,6 +247,22 @@ export class DkvCluster {
     return node;
   }
 
+  /** One more gateway, ready. Of the nodes' flags it has only those for ZooKeeper and the secret. */
+  async addGateway(flags: readonly string[] = []): Promise<GatewayProcess> {
+    const gateway = this.prepareGateway(flags);
+    gateway.launch();
+    await gateway.untilReady();
+    return gateway;
+  }
+
+  /** One more gateway, which is not started yet. */
+  prepareGateway(flags: readonly string[] = []): GatewayProcess {
+    const directory = join(this.#directory, `gateway-${this.gateways.length + 1}`);
+    const gateway = new GatewayProcess(directory, [...this.#gatewayFlags, ...flags]);
+    this.gateways.push(gateway);
+    return gateway;
+  }
+
   /** All nodes that run see all slots served. */
   async untilServing(): Promise<void> {
     const serves = async (node: ClusterProcess): Promise<boolean> => {
@@ -244,7 +297,7 @@ export class DkvCluster {
   }
 
   async stop(): Promise<void> {
-    await Promise.all(this.nodes.map((node) => node.kill()));
+    await Promise.all([...this.nodes, ...this.gateways].map((node) => node.kill()));
     await this.zookeeper.stop();
     rmSync(this.#directory, { recursive: true, force: true });
   }

@@ -1,5 +1,5 @@
 /** A plain cluster of three real processes, for tests that otherwise talk to a server by itself. */
-import { type ClusterProcess, DkvCluster, until } from "./dkv-cluster.ts";
+import { type ClusterProcess, DkvCluster, type GatewayProcess, until } from "./dkv-cluster.ts";
 
 const NODES = 3;
 const FLAGS = [
@@ -46,6 +46,11 @@ export class PlainCluster {
       throw error;
     });
     return plain;
+  }
+
+  /** One more gateway, ready. stop() ends it, too. */
+  addGateway(flags: readonly string[] = []): Promise<GatewayProcess> {
+    return this.#cluster.addGateway(flags);
   }
 
   get writer(): ClusterProcess {

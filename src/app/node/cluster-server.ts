@@ -38,6 +38,7 @@ import { Replicaof } from "../../migration/load/replicaof.ts";
 import type { RoutedNode } from "../../routing/forward-unit.ts";
 import { ServedSets } from "../../routing/served-sets.ts";
 import { SlotArrivals } from "../../routing/slot-arrivals.ts";
+import { LinkedGateways } from "../../server/gateways/linked-gateways.ts";
 import { PeerForwarding } from "../../server/peers/peer-forwarding.ts";
 import { NodeSentinel } from "../../server/sentinel/node-sentinel.ts";
 import { Server } from "../../server/server.ts";
@@ -93,6 +94,7 @@ export class ClusterServer implements RunningNode {
   readonly #log: Logger;
   /** Logs no warnings: the server does that when it reads the users. */
   readonly #configuredUsers = () => readConfiguredUsers(this.#parts.config, () => undefined);
+  readonly #gateways: LinkedGateways;
   #node!: ClusterNode;
   #server!: Server;
   #endSigns: (() => void) | undefined = undefined;
@@ -125,6 +127,7 @@ export class ClusterServer implements RunningNode {
   private constructor(parts: NodeParts, shape: SetShape) {
     this.#shape = shape;
     this.#parts = parts;
+    this.#gateways = new LinkedGateways(parts.config, parts.clock);
     this.#log = parts.logger.child("cluster");
   }
 
@@ -259,7 +262,8 @@ export class ClusterServer implements RunningNode {
         onResume: () => undefined,
         onStepDown: () => this.#onStepDown(),
         onFollow: () => this.#adoptStore(),
-        onDocument: (document) => {
+        onDocument: (document, version) => {
+          this.#gateways.onDocument({ document, version });
           const { replicationFactor, writeQuorum, targetQuorum = writeQuorum } = document;
           this.#compareShape(shape, { replicationFactor, writeQuorum: targetQuorum });
           this.#noteGrowth(writeQuorum, targetQuorum);
@@ -547,6 +551,7 @@ export class ClusterServer implements RunningNode {
       transport: this.#transport,
       clock,
       account: this.#parts.account,
+      gateways: this.#gateways,
     });
     sockets.listen();
     return this.#peers;
@@ -620,6 +625,7 @@ export class ClusterServer implements RunningNode {
       id: node.identity.nodeId,
       topology: node.topology,
       forwarder: this.#forwarding,
+      gateways: this.#gateways,
       authority: this.#authority(),
       readIndex: node.readIndex,
       replication: this.#replication(coordinator, replication),

@@ -52,6 +52,9 @@ export interface ClusterSettings extends NodeSettings {
   readonly zookeeper: ZookeeperAddress;
 }
 
+/** The settings for links to nodes. */
+export type LinkSettings = Pick<NodeSettings, "secret" | "peerTls">;
+
 export interface Surroundings {
   /** The machine's addresses that other machines may reach. */
   readonly addresses: readonly string[];
@@ -104,6 +107,12 @@ export function nodeSettings(config: Config, surroundings: Surroundings): NodeSe
       hostname: config.get("cluster-announce-hostname"),
     },
   };
+}
+
+/** For a gateway, which has no peer port. Throws StartupError. */
+export function linkSettings(config: Config, surroundings: Surroundings): LinkSettings {
+  const secret = secretOf(config, surroundings);
+  return { secret, peerTls: peerTlsSettings(config, 0, secret) };
 }
 
 /** Returns the setting that holds for TLS between nodes. */

@@ -245,6 +245,7 @@ export class NodeUsers {
     this.#stored = lines;
     this.#copy = { clusterId, version, lines };
     if (isNewDefault) this.#compareRequirepass(lines);
+    if (this.#parts.isGateway) return;
     try {
       if (this.#hasInstalled || !this.#compareAtFirst(lines, version))
         writeUsersFile(fileSystem, directory, { clusterId, version, lines });

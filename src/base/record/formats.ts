@@ -119,6 +119,11 @@ export function knowsTrials(version: string): boolean {
   return compareVersions(version, "0.12.0") >= 0;
 }
 
+/** Returns true if `version` of dkv serves gateways. */
+export function knowsGateways(version: string): boolean {
+  return compareVersions(version, "0.13.0") >= 0;
+}
+
 const RULE_SINCE_0130 = /(?<= "?)[+-]finalize(\|[^ )]*|(?=[ )]|$))/;
 const RULE_SINCE_0120 = /(?<= "?)[+-](trial(?=[ )]|$)|(trial|ft\.config)\|[^ )]*)/;
 const RULE_SINCE_0110 = /(?<= "?)[+-]scrub(\|[^ )]*|(?=[ )]|$))/;

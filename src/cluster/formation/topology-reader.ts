@@ -47,8 +47,8 @@ export interface TopologyReaderOptions {
   readonly coordinator: Coordinator;
   readonly clock: Clock;
   readonly logger: Logger;
-  /** This node's own document. */
-  readonly node: NodeDocument;
+  /** This node's own document; undefined for a gateway. */
+  readonly node?: NodeDocument;
   readonly topology: CurrentTopology;
   /**
    * Called with the addresses of all other nodes' peer ports when they may have changed. A node that is neither present nor in a
@@ -59,7 +59,7 @@ export interface TopologyReaderOptions {
    * Called for each new topology with the nodes that are gone and had this node's address or name. Members of
    * sets are left out, since they cannot be forgotten yet.
    */
-  onPredecessors(nodeIds: readonly string[]): void;
+  onPredecessors?(nodeIds: readonly string[]): void;
 }
 
 export class TopologyReader {
@@ -232,8 +232,8 @@ export class TopologyReader {
     const { node } = this.#options;
     const others = this.#nodeFolder.documents
       .map(({ document }) => document)
-      .filter(({ id }) => id !== node.id);
-    this.#nodes = [node, ...others];
+      .filter(({ id }) => id !== node?.id);
+    this.#nodes = node === undefined ? others : [node, ...others];
     this.#addressed = undefined;
     this.#places = placesOf(this.#nodes, this.#nodeFolder.names);
     this.#publishSoon();
@@ -241,7 +241,8 @@ export class TopologyReader {
 
   #onPresence(): void {
     // This node is present even without a session.
-    this.#present = new Set([...this.#presenceFolder.ids, this.#options.node.id]);
+    const { node } = this.#options;
+    this.#present = new Set([...this.#presenceFolder.ids, ...(node ? [node.id] : [])]);
     this.#priorities = prioritiesOf(this.#presenceFolder.names);
     this.#addressed = undefined;
     this.#publishSoon();
@@ -288,7 +289,7 @@ export class TopologyReader {
     const addresses = new Map<string, PeerEndpoint>();
     for (const { id, host, hostname, peerPort, tlsPeerPort } of nodes) {
       const isKnown = this.#present.has(id) || topology.value.setOf(id) !== undefined;
-      if (isKnown && id !== node.id)
+      if (isKnown && id !== node?.id)
         addresses.set(id, { host, hostname, port: peerPort, tlsPort: tlsPeerPort });
     }
     onAddresses(addresses);
@@ -296,6 +297,7 @@ export class TopologyReader {
 
   #tellPredecessors(gone: readonly NodeDocument[]): void {
     const { node, onPredecessors } = this.#options;
+    if (node === undefined || onPredecessors === undefined) return;
     const isSuccessor = ({ host, hostname, port, peerPort }: NodeDocument) => {
       const isSameName = hostname !== "" && hostname === node.hostname;
       const isSamePort = port === node.port || peerPort === node.peerPort;
@@ -310,7 +312,7 @@ export class TopologyReader {
   }
 
   #shown(document: ReplicaSetDocument): ReplicaSetDocument {
-    const isOwn = document.writer === this.#options.node.id && document.phase === "ACTIVE";
+    const isOwn = document.writer === this.#options.node?.id && document.phase === "ACTIVE";
     if (!isOwn || document.epoch === this.#servedEpoch) return document;
     return { ...document, phase: "RECOVERING" };
   }

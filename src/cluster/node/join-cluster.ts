@@ -345,7 +345,7 @@ async function awaitsRecovery(coordinator: Coordinator): Promise<boolean | undef
   return recovery.kind === "ok" || (orphans.kind === "ok" && orphans.names.length > 0);
 }
 
-function refuseDenied(outcome: { readonly kind: string; readonly reason?: string }): void {
+export function refuseDenied(outcome: { readonly kind: string; readonly reason?: string }): void {
   if (outcome.kind !== "unavailable" || outcome.reason !== "denied") return;
   throw new StartupError(
     "the coordinator denies access to the cluster's documents: check zookeeper-auth, which all nodes need alike",

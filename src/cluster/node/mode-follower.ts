@@ -36,11 +36,12 @@ export interface ModeFollowerOptions {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly clusterId: string;
-  readonly nodeId: string;
+  /** Undefined for a gateway, which shows no mark: it reads nothing by itself, and never writes. */
+  readonly nodeId?: string;
   /** REQUIRES: it has the mode that the node has read at its start. */
   readonly topology: CurrentTopology;
-  /** The value of cluster-mode. */
-  readonly configured: ClusterMode;
+  /** The value of cluster-mode; undefined for a gateway. */
+  readonly configured?: ClusterMode;
   /** Called with each new version of the cluster's document. */
   onDocument?(known: FoundDocument<ClusterDocument>): void;
 }
@@ -151,7 +152,7 @@ export class ModeFollower {
   }
 
   #compare(): void {
-    const { configured, topology, logger } = this.#options;
+    const { topology, logger, configured = topology.mode } = this.#options;
     if (configured === topology.mode || this.#hasWarned) return;
     this.#hasWarned = true;
     logger.warn({ configured, mode: topology.mode }, OTHER_MODE);
@@ -160,7 +161,8 @@ export class ModeFollower {
   /** Makes or removes the mark, as the mode demands. Returns false if that has to be tried again. */
   async #mark(): Promise<boolean> {
     const { coordinator, topology, nodeId } = this.#options;
-    if (!topology.isPlain) return !this.#mayBeMarked || (await this.#unmark());
+    if (nodeId === undefined) return true;
+    if (!topology.isPlain) return !this.#mayBeMarked || (await this.#unmark(nodeId));
     const { number } = coordinator.session;
     if (this.#markedIn === number || this.#known === undefined) return true;
     this.#mayBeMarked = true;
@@ -170,13 +172,13 @@ export class ModeFollower {
     ]);
     if (outcome.kind === "ok") this.#markedIn = number;
     // The mark may be that of the node's last process, and would end with its session.
-    if (outcome.kind === "conflict" && outcome.cause === "exists" && (await this.#unmark()))
+    if (outcome.kind === "conflict" && outcome.cause === "exists" && (await this.#unmark(nodeId)))
       this.#isChanged = true;
     return outcome.kind === "ok";
   }
 
-  async #unmark(): Promise<boolean> {
-    const { coordinator, nodeId } = this.#options;
+  async #unmark(nodeId: string): Promise<boolean> {
+    const { coordinator } = this.#options;
     this.#markedIn = 0;
     const outcome = await coordinator.remove(plainMarkPath(nodeId), 0);
     const isGone =

@@ -23,7 +23,8 @@ const NO_PRIMARY = "a replica set has no primary yet. If this lasts, read the lo
 
 export interface OutageView {
   readonly topology: CurrentTopology;
-  readonly shape: SetShape;
+  /** Undefined for a gateway. */
+  readonly shape?: SetShape;
   hasSession(): boolean;
   isServed(set: TopologySet): boolean;
   /** Returns why this node cannot connect to that one, with advice; undefined if it knows no obstacle. */
@@ -48,6 +49,7 @@ export function outageCauses(view: OutageView): string[] {
 }
 
 function whyUnformed({ topology, shape }: OutageView): string {
+  if (shape === undefined) return NO_PRIMARY;
   const needed = shape.replicationFactor * (topology.isPlain ? 1 : shape.initialSets);
   const names = topology.value.spares.filter(({ health }) => health !== "fail").map(nameOf);
   if (names.length >= needed) return NOT_FORMED;

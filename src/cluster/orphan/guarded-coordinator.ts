@@ -37,7 +37,7 @@ import type { KeptDocuments } from "./kept-documents.ts";
 import type { ClusterStanding } from "./node-report.ts";
 
 /** ZooKeeper's versions have 31 bits. */
-const GENERATION_VERSIONS = 2 ** 32;
+export const GENERATION_VERSIONS = 2 ** 32;
 /** Sent in place of a version of another generation, so that the ensemble reports the conflict. */
 const UNREACHED_VERSION = 2 ** 31 - 1;
 /** Between two looks for a cluster that is lost. */

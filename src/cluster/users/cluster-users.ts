@@ -55,8 +55,8 @@ export class ClusterUsers {
    * Throws StartupError.
    */
   async start(own: () => StoredLines | undefined): Promise<void> {
-    const { clock } = this.#options;
-    while (!(await this.#load(own))) {
+    const { clock, isGateway } = this.#options;
+    while (!(isGateway || (await this.#load(own)))) {
       await new Promise<void>((done) => clock.after(RETRY_MS, done));
       if (this.held.isStopped) return;
     }
@@ -76,7 +76,8 @@ export class ClusterUsers {
   /** REQUIRES: the node admits no more clients. */
   async stop(): Promise<void> {
     this.held.stop();
-    if (this.held.hasDocument) await this.#remove(({ nodeId }) => nodeId === this.#options.nodeId);
+    if (this.held.hasDocument && !this.#options.isGateway)
+      await this.#remove(({ nodeId }) => nodeId === this.#options.nodeId);
   }
 
   /** Returns false if it has to be tried again. */

@@ -9,6 +9,9 @@
  * it reads for that reason. No lease depends on the wait, and a change of users arrives by the links.
  *
  * A cluster without the document has no leases, messages or timers. A process holds nothing from before its start.
+ *
+ * A gateway never reads the document here, and writes no entry. It borrows its lease from nodes, also while there is no document
+ * (lent-leases.ts). A loan ends with its link, since a node that restarts has forgotten it.
  */
 import type { Clock, Timer } from "../../base/clock.ts";
 import type { Logger } from "../../base/logger.ts";
@@ -25,6 +28,7 @@ import {
 import { USERS_PATH } from "../coordination/paths.ts";
 import type { CurrentTopology } from "../current-topology.ts";
 import type { TopologyNode } from "../topology.ts";
+import { LentLeases } from "./lent-leases.ts";
 import { chooseWitnesses, LEASE_MS, leaseEndOf } from "./user-lease.ts";
 import type { UserMessage, UserPort } from "./user-links.ts";
 
@@ -35,7 +39,11 @@ const SHORT_LEASE_MS = LEASE_MS - 2.5 * TICK_MS;
 const UNPACED_NODES_MAX = 16;
 /** A larger one spreads the reads over this time for each node: a few times what a read and a write take. */
 const PACE_MS = 10;
+/** A gateway asks so many nodes at every second tick, and the others once for each link. */
+const LENDERS_MAX = 4;
 const NEVER = Number.POSITIVE_INFINITY;
+const UNLINKED =
+  "this gateway reaches no node that can confirm its users: it serves no client until it does";
 const LAPSED =
   "this node reaches neither the coordinator nor enough other nodes, so its users may have changed: it serves no client until it does";
 
@@ -48,6 +56,7 @@ export interface HeldUsersOptions {
   readonly port: UserPort;
   /** Resolves when this process is known to be the node (node/registration.ts). */
   readonly admitted: Promise<void>;
+  readonly isGateway?: boolean;
   /** Puts the users into effect. Throws CommandError if their rules are not understood. */
   install(lines: StoredLines, usersVersion: number): void;
 }
@@ -71,6 +80,12 @@ export class HeldUsers {
   /** By node: when the last question was sent that it has answered, and the newest version that it has reported. */
   readonly #askedMs = new Map<string, number>();
   readonly #versions = new Map<string, number>();
+  readonly #loans: LentLeases;
+  /** The nodes that were told an older version than this node has, because of its gateways. */
+  readonly #misinformed = new Set<string>();
+  /** At a gateway: the end of each node's loan. */
+  readonly #borrowedMs = new Map<string, number>();
+  #tickCount = 0;
   #news: PromiseWithResolvers<void> | undefined = undefined;
   #ticker: Timer | undefined = undefined;
   #retry: Timer | undefined = undefined;
@@ -88,13 +103,22 @@ export class HeldUsers {
 
   constructor(options: HeldUsersOptions) {
     this.#options = options;
+    this.#loans = new LentLeases(options.clock);
+    if (options.isGateway) this.#leaseEndMs = Number.NEGATIVE_INFINITY;
   }
 
   /** REQUIRES: take() has had the result of a fresh read, if there is a document. */
   start(): void {
-    const { port, topology, admitted } = this.#options;
-    port.start((from, message) => this.#receive(from, message));
+    const { port, topology, admitted, clock, isGateway } = this.#options;
+    port.start(
+      (from, message) => this.#receive(from, message),
+      (nodeId) => this.#onLinkLost(nodeId),
+    );
     this.#unsubscribe = topology.onChange(() => this.#onTopology());
+    if (isGateway) {
+      this.#ticker = clock.every(TICK_MS, () => this.#tick());
+      return;
+    }
     void admitted.then(() => {
       this.#isAdmitted = true;
       this.#read();
@@ -155,7 +179,7 @@ export class HeldUsers {
 
   /** Returns the newest version that the node is known to have. */
   versionAt(nodeId: string): number {
-    if (nodeId === this.#options.nodeId) return this.#document?.version ?? 0;
+    if (nodeId === this.#options.nodeId) return this.#confirmedVersion;
     return this.#versions.get(nodeId) ?? 0;
   }
 
@@ -183,8 +207,12 @@ export class HeldUsers {
     this.#data = Uint8Array.from(data);
     if (this.#leaseEndMs === NEVER) this.#leaseEndMs = Number.NEGATIVE_INFINITY;
     this.#renewByWitnesses();
+    if (before?.usersVersion !== document.usersVersion) {
+      this.#loans.onChange(before?.version ?? 0);
+      this.offer([...this.#loans.linked]);
+    }
     if (before === undefined) {
-      this.#ticker = this.#options.clock.every(TICK_MS, () => this.#tick());
+      this.#ticker ??= this.#options.clock.every(TICK_MS, () => this.#tick());
       this.#shutOutOlder();
     }
     this.#announce();
@@ -212,6 +240,11 @@ export class HeldUsers {
     this.#news = undefined;
   }
 
+  /** The version that this node and the gateways with its loans have. */
+  get #confirmedVersion(): number {
+    return this.#loans.confirmable(this.#document?.version ?? 0);
+  }
+
   /** This node's entry; undefined while nothing may renew its lease. */
   get #entry(): UserHolder | undefined {
     const entry = this.#document?.holders.find(({ nodeId }) => nodeId === this.#options.nodeId);
@@ -220,7 +253,8 @@ export class HeldUsers {
   }
 
   #renew(endMs: number): void {
-    if (this.#entry === undefined || endMs <= this.#leaseEndMs) return;
+    const mayRenew = this.#options.isGateway ? !this.#isStopped : this.#entry !== undefined;
+    if (!mayRenew || endMs <= this.#leaseEndMs) return;
     this.#leaseEndMs = endMs;
     if (this.isCurrent) {
       this.#lapseSeenMs = undefined;
@@ -240,16 +274,23 @@ export class HeldUsers {
     const { clock, logger, topology, nodeId } = this.#options;
     this.#stalledMs = this.stalledMs;
     this.#tickMs = clock.monotonicMs();
-    const witnesses = [...(this.#entry?.witnesses ?? []), ...(this.#proposed ?? [])];
+    this.#loans.expire();
+    this.offer(this.#loans.laggards);
+    this.#correctVersions();
+    const witnesses = [
+      ...(this.#entry?.witnesses ?? this.#dueLenders()),
+      ...(this.#proposed ?? []),
+    ];
     // Any node may bring the change for which this one is fenced.
     const others = this.isCurrent ? [] : topology.value.othersThan(nodeId).map(({ id }) => id);
     for (const id of new Set([...witnesses, ...others])) this.#ask(id, undefined);
     if (this.#leaseEndMs - clock.monotonicMs() < SHORT_LEASE_MS) this.#read();
     // A long command outlasts the lease, too, and the next answers renew it.
-    const isLasting = this.#tickMs - this.lapsedAtMs - this.#stalledMs >= TICK_MS;
+    const patienceMs = this.#options.isGateway ? LEASE_MS : TICK_MS;
+    const isLasting = this.#tickMs - this.lapsedAtMs - this.#stalledMs >= patienceMs;
     if (this.#hasWarned ? this.isCurrent : isLasting) {
       this.#hasWarned = !this.#hasWarned;
-      if (this.#hasWarned) logger.warn({}, LAPSED);
+      if (this.#hasWarned) logger.warn({}, this.#options.isGateway ? UNLINKED : LAPSED);
       else logger.info({}, "the users are confirmed: this node serves clients again");
     }
     this.#announce();
@@ -257,23 +298,76 @@ export class HeldUsers {
 
   #ask(nodeId: string, document: Uint8Array | undefined): void {
     const { port, clock } = this.#options;
-    const version = this.#document?.version ?? 0;
-    port.send(nodeId, { isAnswer: false, version, askedMs: clock.monotonicMs(), document });
+    const askedMs = clock.monotonicMs();
+    port.send(nodeId, { ...this.#standing, isAnswer: false, askedMs, document });
+  }
+
+  get #standing(): Pick<UserMessage, "version" | "isGateway"> {
+    return { version: this.#confirmedVersion, ...(this.#options.isGateway && { isGateway: true }) };
+  }
+
+  /** Returns the nodes that a gateway asks at this tick. */
+  #dueLenders(): string[] {
+    const { topology, nodeId, port, isGateway } = this.#options;
+    if (!isGateway || this.#tickCount++ % 2 !== 0) return [];
+    const ids = topology.value.othersThan(nodeId).map(({ id }) => id);
+    const linked = ids.filter((id) => port.isLinked(id));
+    const ring = [...linked.filter((id) => id > nodeId), ...linked.filter((id) => id < nodeId)];
+    return ring.filter((id, at) => at < LENDERS_MAX || !this.#borrowedMs.has(id));
+  }
+
+  #borrow(from: string, { askedMs, loan }: UserMessage): void {
+    if (loan === undefined || loan.usersVersion > this.usersVersion) return;
+    this.#borrowedMs.set(from, askedMs + loan.ms);
+    this.#renew(askedMs + loan.ms);
+  }
+
+  #onLinkLost(nodeId: string): void {
+    this.#loans.linked.delete(nodeId);
+    if (this.#borrowedMs.delete(nodeId) && !this.#isStopped)
+      this.#leaseEndMs = Math.max(...this.#borrowedMs.values());
+  }
+
+  /** Returns undefined while this node has no lease. */
+  #lend(gatewayId: string): UserMessage["loan"] {
+    this.#loans.linked.add(gatewayId);
+    const ms = Math.min(LEASE_MS, this.#leaseEndMs - this.#options.clock.monotonicMs());
+    if (ms <= 0) return undefined;
+    this.#loans.lend(gatewayId);
+    return { ms, usersVersion: this.usersVersion };
+  }
+
+  /** Tells the nodes that wait for this one, once its gateways have the change. */
+  #correctVersions(): void {
+    if (this.#loans.laggards.length > 0) return;
+    for (const nodeId of this.#misinformed) this.#ask(nodeId, undefined);
+    this.#misinformed.clear();
+  }
+
+  #noteVersion(from: string, { version, isGateway }: UserMessage): void {
+    if (isGateway) {
+      if (version < this.usersVersion || this.#loans.laggards.length === 0) return;
+      this.#loans.onConfirmed(from);
+      this.#correctVersions();
+    } else if (version > this.versionAt(from)) this.#versions.set(from, version);
+    else return;
+    this.#announce();
   }
 
   #receive(from: string, message: UserMessage): UserMessage | undefined {
     if (this.#isStopped) return undefined;
     const { isAnswer, askedMs, document } = message;
     if (document !== undefined) this.#tryToTake(document);
-    if (message.version > this.versionAt(from)) {
-      this.#versions.set(from, message.version);
-      this.#announce();
-    }
+    this.#noteVersion(from, message);
     const version = this.#document?.version ?? 0;
     if (!isAnswer) {
       const newer = version > message.version ? this.#data : undefined;
-      return { isAnswer: true, version, askedMs, document: newer };
+      const loan = message.isGateway ? this.#lend(from) : undefined;
+      if (this.#confirmedVersion < version) this.#misinformed.add(from);
+      return { ...this.#standing, isAnswer: true, askedMs, document: newer, ...(loan && { loan }) };
     }
+    if (message.isGateway) return undefined;
+    this.#borrow(from, message);
     if (message.version <= version) {
       this.#askedMs.set(from, askedMs);
       this.#renewByWitnesses();

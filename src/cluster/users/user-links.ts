@@ -5,14 +5,22 @@
  *     part 2   the users document, if the receiver may lack it
  *
  * `version` is that of the sender's document, 0 without one. An answer repeats `askedMs`, a time on the asking node's clock.
- * Nothing is sent in a cluster that has no users.
+ * Nodes send each other nothing in a cluster that has no users.
+ *
+ * A gateway adds `"isGateway":true`. The answer to its question has a `loan`, which holds only with those users (lent-leases.ts).
  */
 import { z } from "zod";
 import type { Link, LinkHandlers } from "../transport/transport.ts";
 
 const CHANNEL_USERS = 4;
 
-const headSchema = z.object({ isAnswer: z.boolean(), version: z.int(), askedMs: z.number() });
+const headSchema = z.object({
+  isAnswer: z.boolean(),
+  version: z.int(),
+  askedMs: z.number(),
+  isGateway: z.boolean().optional(),
+  loan: z.object({ ms: z.number(), usersVersion: z.int() }).optional(),
+});
 
 export type UserMessage = z.infer<typeof headSchema> & {
   readonly document?: Uint8Array | undefined;
@@ -23,7 +31,8 @@ export type UserReceiver = (from: string, message: UserMessage) => UserMessage |
 
 /** Messages may be lost. */
 export interface UserPort {
-  start(receiver: UserReceiver): void;
+  /** `onLost` is called when a link to that node has ended. */
+  start(receiver: UserReceiver, onLost?: (nodeId: string) => void): void;
   send(to: string, message: UserMessage): void;
   isLinked(nodeId: string): boolean;
   /** Sets the nodes whose forwarded commands and published messages are not taken. */
@@ -33,6 +42,7 @@ export interface UserPort {
 export class UserLinks implements UserPort {
   readonly #links = new Set<Link>();
   #receiver: UserReceiver | undefined = undefined;
+  #onLost: ((nodeId: string) => void) | undefined = undefined;
   #shutOut: ReadonlySet<string> = new Set();
 
   /** Returns handlers that take the messages about users, and pass everything else on to `others`. */
@@ -50,6 +60,7 @@ export class UserLinks implements UserPort {
       },
       onDown: (link, reason) => {
         this.#links.delete(link);
+        this.#onLost?.(link.peer);
         others.onDown(link, reason);
       },
       onDrain: (link) => others.onDrain(link),
@@ -57,7 +68,8 @@ export class UserLinks implements UserPort {
     };
   }
 
-  start(receiver: UserReceiver): void {
+  start(receiver: UserReceiver, onLost?: (nodeId: string) => void): void {
+    this.#onLost = onLost;
     this.#receiver = receiver;
   }
 

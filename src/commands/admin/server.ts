@@ -54,7 +54,7 @@ function role({ server, client, store, reply }: CommandContext): void {
     asReplica(link, link.roleState, link.state === "following" ? link.appliedOffset : -1);
     return;
   }
-  if (status?.isServing === false) {
+  if (status?.isServing === false && !server.cluster!.isGateway) {
     const offset = status.role === "spare" ? -1 : replicationOffset(status);
     asReplica(status.writer, linkState(status), offset);
     return;

@@ -62,6 +62,10 @@ export class Users {
   /** The first store keeps the users in memory only. */
   store: UserStore = { change: async (edit) => this.install(edit(this.#lines)) };
   lease = NO_LEASE;
+  /** The error for clients while isUnconfirmed. */
+  unconfirmed = UNCONFIRMED;
+  /** True while no lease is to be expected, so that clients do not wait for one. */
+  isBarred = false;
   /** Called when all clients have their new rights. */
   onChange: (() => void) | undefined = undefined;
   #lines: UserLines = new Map();
@@ -125,6 +129,7 @@ export class Users {
   get isUnconfirmed(): boolean {
     const { clock, config } = this.#options;
     const { lapsedAtMs, stalledMs = 0 } = this.lease;
+    if (this.isBarred) return true;
     return clock.monotonicMs() - lapsedAtMs - stalledMs >= config.get("cluster-quorum-timeout");
   }
 

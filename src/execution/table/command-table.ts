@@ -172,6 +172,10 @@ export class CommandSpec {
   readonly trustsNodes: boolean;
   /** Whether it changes the catalog of search. Its handler sends that to all writers, so a replica of a sharded cluster runs it, too. */
   readonly changesIndexes: boolean;
+  /** Whether a gateway has the primary run it, though it shows no key. */
+  readonly showsPrimary: boolean;
+  /** Whether a gateway refuses it: it works on the data or the files of the node that gets it. */
+  readonly needsNode: boolean;
   /** Whether it may remove much data or interrupt many clients. The console asks before it runs. */
   readonly isDrastic: boolean;
   /** What its reply reveals. EXEC is a read here; the dispatcher counts one with a write as a write. */
@@ -233,6 +237,8 @@ export class CommandSpec {
     this.changesConnection = own.changesConnection(name);
     this.trustsNodes = own.trustsNodes(name);
     this.changesIndexes = own.changesIndexes(name);
+    this.showsPrimary = own.showsPrimary(name);
+    this.needsNode = own.needsNode(name);
     this.isDrastic = own.isDrastic(name);
     this.actsOnConnection = own.actsOnConnection(name);
     this.effect = effectOf(this);

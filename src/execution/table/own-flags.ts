@@ -191,6 +191,10 @@ export const changesIndexes =
   among(`ft.create ft.alter ft.dropindex ft.aliasadd ft.aliasupdate ft.aliasdel
   ft._createifnx ft._alterifnx ft._dropindexifx ft._aliasaddifnx ft._aliasdelifx`);
 export const trustsNodes = among("cluster|functions bgsave ft._read ft._write ts._read");
+export const showsPrimary = among(`time lastsave debug pubsub|* slowlog|* latency|*
+  memory|stats memory|doctor`);
+export const needsNode = among(`save bgsave bgrewriteaof sync psync compact scrub trial failover
+  config|rewrite feed|open cluster|functions cluster|clients ft._read ft._write ts._read`);
 export const isDrastic =
   among(`flushall flushdb swapdb shutdown debug failover replicaof slaveof script|flush function|flush function|restore
   ft.dropindex acl|deluser acl|load client|kill client|pause cluster|failover cluster|forget cluster|leave cluster|mode cluster|recover`);

@@ -44,6 +44,8 @@ interface ToldSetting extends Setting {
 
 export interface SharedSettingsParts {
   readonly nodeId: string;
+  /** A gateway follows the primary, and tells no node of its values. */
+  readonly isGateway?: boolean | undefined;
   readonly logger: Pick<Logger, "warn">;
   readonly topology: CurrentTopology;
   readonly clock: Clock;
@@ -188,7 +190,7 @@ export class SharedSettings {
 
   #onChange(name: DirectiveName): void {
     const { topology, events, config, clock } = this.#parts;
-    if (!topology.isPlain) return;
+    if (!topology.isPlain || this.#parts.isGateway) return;
     if (name === EVENTS) events.isUnified = true;
     if (this.#isAdopting) return;
     const setting = {

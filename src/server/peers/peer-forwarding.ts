@@ -53,6 +53,7 @@ import {
 } from "../../routing/forward-unit.ts";
 import { MeshPort } from "../../routing/pubsub/mesh-port.ts";
 import { UnitHeader, unitLength, writeUnit } from "../../routing/unit-codec.ts";
+import { type GatewayHandlers, withGatewayMessages } from "../gateways/gateway-links.ts";
 import type { PeerLink } from "./peer-link.ts";
 
 /** Longer than a slot's owner takes to answer when it has lost its quorum. */
@@ -79,6 +80,8 @@ export interface PeerForwardingOptions {
   readonly clock: Clock;
   /** Undefined: requests and replies pass whole, as with a node of 0.4. */
   readonly account?: MemoryAccount | undefined;
+  /** Gets the messages between gateways and nodes. */
+  readonly gateways?: GatewayHandlers | undefined;
   /** In place of WHOLE_BYTES_MAX. */
   readonly wholeBytesMax?: number | undefined;
   readonly timeoutMs?: number;
@@ -148,7 +151,9 @@ export class PeerForwarding implements Forwarder {
     });
     this.meshPort = new MeshPort(transport);
     const handlers = forwardHandlers(this.#forwarder, this.#server);
-    transport.handle("forward", this.userLinks.around(this.meshPort.around(handlers)));
+    const all = this.userLinks.around(this.meshPort.around(handlers));
+    const { gateways } = options;
+    transport.handle("forward", gateways ? withGatewayMessages(gateways, all) : all);
   }
 
   /** Begins to execute the commands that other nodes forward. Until then they are refused. */

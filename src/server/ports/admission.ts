@@ -8,7 +8,7 @@ import type { Logger } from "../../base/logger.ts";
 import type { Host } from "../../base/process/host.ts";
 import type { Topology } from "../../cluster/topology.ts";
 import type { Config } from "../../config/config.ts";
-import { UNCONFIRMED, type Users } from "../../execution/access/users.ts";
+import type { Users } from "../../execution/access/users.ts";
 import type { ClientRegistry } from "../../execution/clients/client-registry.ts";
 import { isLoopback, PROTECTED_MODE_REPLY } from "./network.ts";
 
@@ -27,7 +27,6 @@ const TABLE_FILES_MAX = 16_384;
 export const HTTP_RESERVED = 16;
 /** Connections to the HTTP port beyond `maxclients`. That limits only the requests that run commands. */
 const HTTP_SPARE = 1024;
-const UNCONFIRMED_REPLY = Buffer.from(`-${UNCONFIRMED}\r\n`);
 export const MAX_CLIENTS_REPLY: Buffer = Buffer.from("-ERR max number of clients reached\r\n");
 
 /** Number of files that clients can never use: a quarter of the limit, if `maxclients` leaves that many. */
@@ -59,7 +58,7 @@ export interface AdmissionOptions {
   readonly config: Config;
   readonly host: Host;
   readonly clients: ClientRegistry;
-  readonly users: Pick<Users, "isProtected" | "isUnconfirmed">;
+  readonly users: Pick<Users, "isProtected" | "isUnconfirmed" | "unconfirmed">;
   readonly cluster?:
     | { readonly topology: { readonly isLost: boolean; readonly value: Topology } }
     | undefined;
@@ -89,7 +88,8 @@ export class ConnectionAdmission {
     const { users, cluster } = this.#options;
     if (users.isProtected && !isLoopback(remoteAddress)) return PROTECTED_MODE_REPLY;
     // The recovery has to get in. The router refuses all that it does not need.
-    if (users.isUnconfirmed && cluster?.topology.isLost !== true) return UNCONFIRMED_REPLY;
+    if (users.isUnconfirmed && cluster?.topology.isLost !== true)
+      return Buffer.from(`-${users.unconfirmed}\r\n`);
     return this.#isFull ? MAX_CLIENTS_REPLY : undefined;
   }
 

@@ -82,6 +82,40 @@ function catchUp({ server: { cluster, clock }, store, client }: CommandContext):
   }, "info");
 }
 
+/** The fields about the data, which a gateway takes from the primary. Undefined stands for all fields of the section. */
+const PRIMARY_FIELDS: ReadonlyMap<string, RegExp | undefined> = new Map([
+  ["Memory", undefined],
+  ["Persistence", undefined],
+  ["Stats", /^(expired_|evicted_keys|keyspace_)/],
+  ["Keyspace", undefined],
+]);
+
+/** Returns the primary's fields by section. A gateway that gets no answer in time shows its own. */
+function askPrimary({ server, store }: CommandContext, sections: readonly Section[]) {
+  const { cluster } = server;
+  const found = new Map<string, InfoField[]>();
+  const heads = sections.map(({ head }) => head).filter((head) => PRIMARY_FIELDS.has(head));
+  if (!cluster?.isGateway || cluster.topology.value.sets.length !== 1 || heads.length === 0)
+    return found;
+  const ask = async () => (await cluster.others.askWriter("INFO", ...heads)) ?? null;
+  let fields: InfoField[] = [];
+  for (const line of `${store.prepare(ask, "info")}`.split("\r\n")) {
+    const colon = line.indexOf(":");
+    if (line.startsWith("# ")) {
+      fields = [];
+      found.set(line.slice(2), fields);
+    } else if (colon > 0) fields.push([line.slice(0, colon), line.slice(colon + 1)]);
+  }
+  return found;
+}
+
+function withPrimary(head: string, own: InfoField[], primary: InfoField[] | undefined) {
+  if (primary === undefined) return own;
+  const names = PRIMARY_FIELDS.get(head);
+  if (names === undefined) return primary;
+  return [...new Map([...own, ...primary.filter(([name]) => names.test(name))])];
+}
+
 function info(context: CommandContext): void {
   const { server, request, reply } = context;
   const words = new Set<string>();
@@ -91,8 +125,12 @@ function info(context: CommandContext): void {
   if (words.size > 0 && sections.some(({ fields }) => fields === keyspaceFields)) catchUp(context);
   let reading: MemoryReading | undefined;
   const readMemory = () => (reading ??= server.memory.read());
-  const texts = sections.map((section) =>
-    sectionText(section.head, section.fields(server, context.client, readMemory)),
+  const primary = askPrimary(context, sections);
+  const texts = sections.map(({ head, fields }) =>
+    sectionText(
+      head,
+      withPrimary(head, fields(server, context.client, readMemory), primary.get(head)),
+    ),
   );
   reply.verbatim(texts.join("\r\n"));
 }

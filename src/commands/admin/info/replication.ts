@@ -208,7 +208,7 @@ function standingFields(cluster: ClusterContext): InfoField[] {
   return [
     ["cluster_set_id", status.setId],
     ["cluster_set_draining", isDraining ? 1 : 0],
-    ["cluster_role", status.role],
+    ["cluster_role", cluster.isGateway ? "gateway" : status.role],
     ["cluster_phase", status.phase],
     ["cluster_epoch", status.epoch],
     ["cluster_writes", status.admission],
@@ -300,6 +300,20 @@ function moveFields({ moves }: ClusterContext): InfoField[] {
   ];
 }
 
+function gatewayFields({ gateways }: ClusterContext): InfoField[] {
+  const linked = gateways?.linked ?? [];
+  const word = (text: string) => text.replace(/[^!-~]|,/g, "?");
+  return [
+    ["cluster_gateways", linked.length],
+    ...linked.map(
+      ({ id, address, version }, at): InfoField => [
+        `cluster_gateway${at}`,
+        `id=${id},address=${word(address)},version=${word(version)}`,
+      ],
+    ),
+  ];
+}
+
 /** Returns the cluster's part of INFO dkv. */
 export function clusterNodeFields({ cluster, statistics }: ServerContext): InfoField[] {
   if (cluster === undefined) return [];
@@ -308,6 +322,7 @@ export function clusterNodeFields({ cluster, statistics }: ServerContext): InfoF
     ["cluster_mode", cluster.topology.mode],
     ...standingFields(cluster),
     ...moveFields(cluster),
+    ...gatewayFields(cluster),
     ["cluster_redirects", redirects],
     ["cluster_forwards", forwards],
     ["cluster_forwards_refused", refusals],

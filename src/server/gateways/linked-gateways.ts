@@ -1,0 +1,88 @@
+/** The gateways that are linked to this node. It tells them its settings and its set, and passes questions on to them. */
+import type { Clock } from "../../base/clock.ts";
+import type { FoundDocument } from "../../cluster/coordination/document-folder.ts";
+import {
+  type ReplicaSetDocument,
+  replicaSetDocument,
+} from "../../cluster/coordination/documents.ts";
+import type { Link } from "../../cluster/transport/transport.ts";
+import type { Config } from "../../config/config.ts";
+import type { DirectiveName } from "../../config/directives.ts";
+import { GATEWAY_DIRECTIVES } from "../../config/shared-directives.ts";
+import type { GatewayDescription, Gateways } from "../../execution/cluster-context.ts";
+import type { NodeAnswer } from "../../execution/other-nodes.ts";
+import {
+  type GatewayHandlers,
+  type GatewayMessage,
+  OpenQuestions,
+  sendAnswers,
+  sendMessage,
+} from "./gateway-links.ts";
+
+/** The longest time for which a silent gateway holds up a command. A gateway that asks through this node waits longer. */
+const ANSWER_MS_MAX = 1500;
+
+export class LinkedGateways implements GatewayHandlers, Gateways {
+  readonly #config: Config;
+  readonly #questions: OpenQuestions;
+  readonly #gateways = new Map<Link, GatewayDescription>();
+  #set: FoundDocument<ReplicaSetDocument> | undefined = undefined;
+
+  constructor(config: Config, clock: Clock) {
+    this.#config = config;
+    this.#questions = new OpenQuestions(clock);
+    for (const name of GATEWAY_DIRECTIVES)
+      config.onChange(name, () => {
+        for (const link of this.#gateways.keys()) this.#tellSettings(link, [name]);
+      });
+  }
+
+  get linked(): GatewayDescription[] {
+    return [...this.#gateways.values()];
+  }
+
+  async ask(request: readonly Buffer[], asker?: Link): Promise<NodeAnswer[]> {
+    const links = [...this.#gateways.keys()].filter((link) => link !== asker);
+    const bytes = Buffer.concat(links.length === 0 ? [] : request);
+    const asked = links.map((link) => this.#questions.ask(link, bytes, ANSWER_MS_MAX));
+    return (await Promise.all(asked)).flat();
+  }
+
+  /** A gateway's own server of ZooKeeper may have fallen silent together with the former writer. */
+  onDocument(set: FoundDocument<ReplicaSetDocument>): void {
+    const before = this.#set?.document;
+    this.#set = set;
+    if (before?.epoch === set.document.epoch && before.phase === set.document.phase) return;
+    for (const link of this.#gateways.keys()) this.#tellSet(link);
+  }
+
+  onDown(link: Link): void {
+    this.#gateways.delete(link);
+    this.#questions.onDown(link);
+  }
+
+  onMessage(link: Link, message: GatewayMessage, body: Buffer): void {
+    if (message.type === "answers") this.#questions.onAnswers(message, body);
+    if (message.type === "question")
+      void this.ask([body], link).then((answers) => sendAnswers(link, message.number, answers));
+    if (message.type !== "hello") return;
+    this.#gateways.set(link, { id: link.peer, address: message.address, version: message.version });
+    this.#tellSettings(link, GATEWAY_DIRECTIVES);
+    this.#tellSet(link);
+  }
+
+  /** A gateway must miss no setting: over its next link it gets all of them. */
+  #tellSettings(link: Link, names: readonly DirectiveName[]): void {
+    const config = this.#config;
+    const values = Object.fromEntries(names.map((name) => [name, config.getString(name)!]));
+    const needsPassword = config.get("requirepass") !== "";
+    if (!sendMessage(link, { type: "settings", values, needsPassword }))
+      link.close("it takes no messages");
+  }
+
+  #tellSet(link: Link): void {
+    if (this.#set?.document.phase !== "ACTIVE") return;
+    const { document, version } = this.#set;
+    sendMessage(link, { type: "set", version }, replicaSetDocument.encode(document));
+  }
+}
