@@ -22,6 +22,7 @@ import { configureGateway, gatewayHelp } from "./app/gateway/gateway-config.ts";
 import { divideMemory } from "./app/node/memory-plan.ts";
 import { openRing } from "./app/node/multiplexing.ts";
 import type { NodeParts, RunningNode } from "./app/node/node-parts.ts";
+import { SecretReload } from "./app/node/secret-reload.ts";
 import { startStandalone } from "./app/node/standalone-node.ts";
 import { startStorageWorkers } from "./app/node/storage-workers.ts";
 import { TlsSetup } from "./app/node/tls-setup.ts";
@@ -190,6 +191,18 @@ function openFileSystem(clock: Clock, log: Logger): DiskFileSystem {
   return fileSystem;
 }
 
+function reloadAtSignal(
+  logger: RootLogger,
+  tls: TlsSetup | undefined,
+  secrets: SecretReload,
+): void {
+  process.on("SIGHUP", () => {
+    logger.reopen();
+    tls?.reload();
+    secrets.reload();
+  });
+}
+
 /** Throws StartupError. */
 function takeDirectory(fileSystem: DiskFileSystem, directory: string): DirectoryLock {
   makeDataDirectory(directory);
@@ -257,10 +270,8 @@ async function serve(
     if (!isEnding) stop().catch(onFatal);
   };
   const force = (): void => (isEnding ? undefined : restartProgram());
-  process.on("SIGHUP", () => {
-    logger.reopen();
-    tlsSetup?.reload();
-  });
+  const secrets = new SecretReload(config, sources, log);
+  reloadAtSignal(logger, tlsSetup, secrets);
   const parts = {
     ...{ config, logger, clock, ring, tls, fileSystem, directory, plan, onFatal },
     account: new MemoryAccount(config.memoryBytes),
@@ -277,6 +288,7 @@ async function serve(
     kind === "gateway"
       ? await startGateway(config, parts)
       : await startNode(config, { ...parts, executor: await startWorkers() });
+  secrets.begin(node.server.context.users);
   http?.serve(node.server);
   const ports = { port: node.port, tlsPort: config.get("tls-port") || undefined };
   log.info({ ...ports, pid: process.pid, maxmemory: config.memoryBytes, dir: directory }, "ready");

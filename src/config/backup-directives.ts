@@ -143,7 +143,7 @@ export const BACKUP = {
   }),
   "backup-key-file": fixed("backup", text("path"), {
     default: "",
-    help: "File with the key that encrypts the repository. No restore works without it: keep a copy elsewhere. Empty: no encryption.",
+    help: "File with the key that encrypts the repository. No restore works without it: keep a copy elsewhere. A second key beside it, in `<file>.also`, is tried too. Empty: no encryption.",
   }),
   "backup-s3-endpoint": fixed("backup", single("URL", parseEndpoint, String), {
     default: "",

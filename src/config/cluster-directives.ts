@@ -228,6 +228,11 @@ export const CLUSTER = {
     isSecret: true,
     help: `Shared by all nodes, which prove to each other that they know it; at least ${SECRET_CHARACTERS_MIN} characters. Empty: any process that reaches the peer port is taken for a node.`,
   }),
+  "cluster-secret-also": fixed("cluster", secret(), {
+    default: "",
+    isSecret: true,
+    help: "A second secret, which this node accepts but does not dial with. SIGHUP reads both again.",
+  }),
   "cluster-secret-file": fixed("cluster", text("path"), {
     default: "",
     help: "File with the cluster-secret, instead of it.",
@@ -284,5 +289,10 @@ export const CLUSTER = {
     default: "",
     isSecret: true,
     help: "Password of the Sentinel port, where requirepass does not apply. Empty: none, and in protected mode that port serves only clients of the same machine.",
+  }),
+  "sentinel-password-also": fixed("cluster", text(), {
+    default: "",
+    isSecret: true,
+    help: "A second password of the Sentinel port. SIGHUP reads both again.",
   }),
 };

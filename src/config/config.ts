@@ -42,6 +42,7 @@ import { pathWarnings } from "./paths.ts";
 import { quoteArgument } from "./quoting.ts";
 import { type RenamedCommand, readRenames } from "./renamed-commands.ts";
 import { type Change, replaceFile, rewriteText } from "./rewrite.ts";
+import { secretWarnings } from "./secrets.ts";
 import {
   type Assignment,
   configurationError,
@@ -145,13 +146,30 @@ function whyIgnored({ name, args }: Assignment): string | undefined {
   return isLenient ? `its value is not valid: ${parsed.error}` : undefined;
 }
 
+const SECRET_FILE_VARIABLE = /^(DKV|REDIS|VALKEY)_\w*(PASS|SECRET|AUTH)\w*_FILE$/;
+
+export function isPipe(file: string): boolean {
+  try {
+    return !statSync(file).isFile();
+  } catch {
+    // The attempt to read it has the better message.
+    return false;
+  }
+}
+
+/** A pipe that is read again is empty, or blocks. Throws StartupError. */
+export function comesFromPipe({ argv, environment }: ConfigSources): boolean {
+  const { file } = readFlags(argv);
+  if (file === STDIN || (file !== undefined && isPipe(file))) return true;
+  return Object.entries(environment).some(
+    ([name, path = ""]) => SECRET_FILE_VARIABLE.test(name) && isPipe(path),
+  );
+}
+
 /** Returns the reason why a new start would not get a configuration from these sources; undefined if it would. */
 export function whyNoReload(sources: ConfigSources): string | undefined {
-  const { file } = readFlags(sources.argv);
-  // A pipe would be empty, and the server would start with all defaults.
-  if (file === STDIN || (file && statSync(file, { throwIfNoEntry: false })?.isFile() === false))
-    return "its configuration came from standard input or a pipe";
   try {
+    if (comesFromPipe(sources)) return "its configuration came from standard input or a pipe";
     Config.load(sources);
     return undefined;
   } catch (error) {
@@ -238,6 +256,7 @@ export class Config {
     this.#defaultBudgetBytes = defaultBudgetBytes(options.machine);
     if (this.memoryBytes < LOADED_BYTES_MIN) warnings.push(BUDGET_RAISED);
     this.renamedCommands = renames;
+    warnings.push(...secretWarnings(this));
     this.warnings = [...warnings, ...pathWarnings(this, hasTls)];
   }
 
@@ -368,6 +387,17 @@ export class Config {
   adopt<Name extends DirectiveName>(name: Name, value: DirectiveValues[Name]): void {
     this.#slots.get(name)!.value = value;
     this.#values[name] = value;
+  }
+
+  /** Takes values that the sources have now, also for fixed directives. Listeners run after all values are in place. */
+  renew(values: Partial<DirectiveValues>): void {
+    const names = Object.keys(values) as DirectiveName[];
+    for (const name of names) {
+      this.adopt(name, values[name]!);
+      this.#changed.delete(name);
+    }
+    for (const name of names)
+      for (const listener of this.#listeners.get(name) ?? []) listener(values[name]);
   }
 
   /** From now on CONFIG SET refuses the directive, and says why. */

@@ -110,6 +110,11 @@ const SECURITY = {
     isShownByRedis: true,
     help: "Password of the user `default`, which clients give with AUTH or HELLO; empty: none.",
   }),
+  "requirepass-also": fixed("security", text(), {
+    default: "",
+    isSecret: true,
+    help: "A second password of `default`, while clients change from one to the other. SIGHUP reads both again.",
+  }),
   aclfile: fixed("security", text("path"), {
     default: "",
     help: "File with a line `user NAME RULE …` for each user. It is read at the start and by ACL LOAD, and written by ACL SAVE.",

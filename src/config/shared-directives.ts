@@ -177,6 +177,11 @@ export const SCOPES: Readonly<Record<DirectiveName, Scope>> = {
   "cluster-preferred-endpoint-type": NETWORK,
 
   requirepass: PASSWORD,
+  "requirepass-also": PASSWORD,
+  "sentinel-password": PASSWORD,
+  "sentinel-password-also": PASSWORD,
+  "cluster-secret": PASSWORD,
+  "cluster-secret-also": PASSWORD,
 
   "replica-priority": PLACE,
   "cluster-replica-no-failover": PLACE,
@@ -216,10 +221,8 @@ export const SCOPES: Readonly<Record<DirectiveName, Scope>> = {
   "cluster-lease": START,
   "cluster-writer-timeout": START,
   "cluster-zookeeper-session-timeout": START,
-  "cluster-secret": START,
   "cluster-secret-file": START,
   "sentinel-master-name": START,
-  "sentinel-password": START,
   "backup-to": START,
   "backup-key-file": START,
   "backup-s3-endpoint": START,

@@ -79,7 +79,7 @@ export interface ServerContext {
   /** Undefined on a server that is not in a cluster. */
   readonly cluster: ClusterContext | undefined;
   /** Undefined if nothing uses TLS. */
-  readonly tls?: Pick<TlsCredentials, "certificates" | "due"> | undefined;
+  readonly tls?: Pick<TlsCredentials, "certificates" | "due" | "serials"> | undefined;
   readonly migrateLinks: MigrateLinks;
   /** Undefined if the server has no directory on a real disk. */
   readonly rdbSender: RdbSender<CommandContext> | undefined;

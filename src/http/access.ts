@@ -4,6 +4,7 @@
  */
 
 import type { Config } from "../config/config.ts";
+import { acceptedSecrets } from "../config/secrets.ts";
 import { isPasswordAccepted, NO_AUTH, WRONG_PASSWORD } from "../execution/access/authentication.ts";
 import { DEFAULT_USER, NO_USER, type User } from "../execution/access/user.ts";
 import { UNCONFIRMED, type Users } from "../execution/access/users.ts";
@@ -84,14 +85,14 @@ export function refuseWhileLoading(
   headers: Headers,
   remoteAddress: string,
 ): Response | undefined {
-  const required = config.get("requirepass");
+  const accepted = acceptedSecrets(config, "requirepass");
   const header = headers.get("authorization");
-  if (required === "") {
+  if (accepted.length === 0) {
     const isProtected = config.get("protected-mode") && header === null;
     return isProtected && !isLoopback(remoteAddress) ? textResponse(403, PROTECTED) : undefined;
   }
   const [name = DEFAULT_USER, password = ""] = loginOf(header ?? "") ?? [];
-  if (name !== DEFAULT_USER || isPasswordAccepted(required, name, Buffer.from(password, "latin1")))
+  if (name !== DEFAULT_USER || isPasswordAccepted(accepted, name, Buffer.from(password, "latin1")))
     return undefined;
   return textResponse(401, header === null ? NO_AUTH : WRONG_PASSWORD, CHALLENGE);
 }

@@ -259,6 +259,19 @@ test("rekey changes the key file, and may be repeated", async () => {
   expect((await backup(["verify", directory, "--key-file", next])).status).toBe(0);
 });
 
+test("a key in <file>.also is tried too, so one key file works before and after a rekey", async () => {
+  const { directory } = await twoHistories(SECRET);
+  const key = file(join(root, "both.key"), SECRET);
+  const next = file(`${key}.also`, SECRET.toUpperCase());
+  const statusOf = async (...argv: string[]) =>
+    (await backup([...argv, directory, "--key-file", key])).status;
+  expect(await statusOf("verify")).toBe(0);
+  expect(await statusOf("rekey", "--new-key-file", next)).toBe(0);
+  expect(await statusOf("verify")).toBe(0);
+  file(next, "x".repeat(32));
+  expect(await statusOf("verify")).toBe(2);
+});
+
 test("wrong arguments, a place without a backup and a signal end with 2; help with 0", async () => {
   const { directory } = await twoHistories();
   const wrong = [[], ["lst"], ["list"], ["list", directory, "--flushes", "x"], ["list", root]];

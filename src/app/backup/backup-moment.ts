@@ -5,7 +5,7 @@ import { openObjects } from "../../backup/objects/open-objects.ts";
 import type { BackupHistory } from "../../backup/repository/documents.ts";
 import { RepositoryError } from "../../backup/repository/format.ts";
 import { holdHistory } from "../../backup/repository/hold.ts";
-import { readKeyFile } from "../../backup/repository/keys.ts";
+import { readKeyFiles } from "../../backup/repository/keys.ts";
 import { Repository } from "../../backup/repository/repository.ts";
 import { chooseHistory, type RestoreWish } from "../../backup/restore/choose-point.ts";
 import { momentText, parseMoment } from "../../backup/restore/moment-text.ts";
@@ -116,7 +116,7 @@ export function openPlace(
   return {
     objects: openObjects(options, { clock, random }),
     openRepository: async (objects) => {
-      const secret = keyFile === undefined ? undefined : readKeyFile(keyFile);
+      const secret = keyFile === undefined ? undefined : readKeyFiles(keyFile);
       return await Repository.open({ objects, secret, random: randomBytes });
     },
   };

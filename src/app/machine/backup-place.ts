@@ -5,8 +5,9 @@ import { type ObjectsOptions, openObjects } from "../../backup/objects/open-obje
 import { DamagedObjectError, RepositoryError } from "../../backup/repository/format.ts";
 import {
   decodeRepositoryDocument,
+  type KeySecrets,
   REPOSITORY_OBJECT,
-  readKeyFile,
+  readKeyFiles,
   unwrapKey,
 } from "../../backup/repository/keys.ts";
 import { StartupError } from "../../base/errors.ts";
@@ -39,9 +40,9 @@ export async function checkBackup(
   }
   if (place === undefined) return [];
   const { keyFile, objects } = place;
-  let secret: string | undefined;
+  let secret: KeySecrets | undefined;
   const refused = settings.attempt("backup-key-refused", () => {
-    secret = keyFile && readKeyFile(keyFile);
+    secret = keyFile && readKeyFiles(keyFile);
   });
   const directory = settings.fileOf("backup-to");
   const { findings, document } = await (directory === undefined
@@ -53,7 +54,7 @@ export async function checkBackup(
 
 function tryKey(
   document: Buffer,
-  secret: string | undefined,
+  secret: KeySecrets | undefined,
   settings: DkvSettings,
 ): MachineFinding[] {
   const address = settings.config.get("backup-to");

@@ -32,6 +32,7 @@ import { nodesOf } from "../../cluster/topology.ts";
 import { SocketTransport } from "../../cluster/transport/socket-transport.ts";
 import { WatchedTransport } from "../../cluster/transport/watched-transport.ts";
 import { DKV_VERSION } from "../../commands/shared/version.ts";
+import { acceptedSecrets } from "../../config/secrets.ts";
 import { readConfiguredUsers } from "../../execution/access/configured-users.ts";
 import type { Authority } from "../../execution/node-authority.ts";
 import { Replicaof } from "../../migration/load/replicaof.ts";
@@ -529,11 +530,18 @@ export class ClusterServer implements RunningNode {
     identity: ClusterNode["identity"],
     { secret, peerAddress: address, otherPeerHosts: otherHosts, peerTls }: NodeSettings,
   ): TransportPeers {
-    const { clock, random, tls, onFatal } = this.#parts;
+    const { clock, config, random, tls, onFatal } = this.#parts;
     const logger = this.#log;
+    // It may have come from cluster-secret-file. From now on SIGHUP keeps it current.
+    config.adopt("cluster-secret", Buffer.from(secret).toString());
     const sockets = new SocketTransport({
       identity,
-      secret,
+      get secret() {
+        return Buffer.from(config.get("cluster-secret"));
+      },
+      get secondSecret() {
+        return Buffer.from(acceptedSecrets(config, "cluster-secret")[1] ?? "");
+      },
       allowsNoSecret: true,
       address,
       otherHosts,

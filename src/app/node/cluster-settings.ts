@@ -221,7 +221,8 @@ function patienceOf(config: Config): Pick<ReplicationOptions, "suspicionMs" | "l
   return { suspicionMs, lossMs: Math.max(DEFAULT_REPLICATION_OPTIONS.lossMs, 3 * suspicionMs) };
 }
 
-function secretOf(config: Config, { readText }: Surroundings): Uint8Array {
+/** Throws StartupError. */
+export function secretOf(config: Config, { readText }: Pick<Surroundings, "readText">): Buffer {
   const file = config.get("cluster-secret-file");
   if (file === "") return Buffer.from(config.get("cluster-secret"));
   if (config.get("cluster-secret") !== "")

@@ -21,7 +21,7 @@ export async function openArchiver(
   const address = config.get("backup-to");
   if (address === "") return undefined;
   const { backupPlace } = await import("../shared/backup-options.ts");
-  const { readKeyFile } = await import("../../backup/repository/keys.ts");
+  const { readKeyFiles } = await import("../../backup/repository/keys.ts");
   const { Archiver } = await import("../../backup/archiver/archiver.ts");
   const { WorkerSender } = await import("../../backup/archiver/worker-sender.ts");
   const { RecordedRepository } = await import("./recorded-repository.ts");
@@ -30,7 +30,7 @@ export async function openArchiver(
   const setup = {
     objects,
     keyFile,
-    secret: keyFile === undefined ? undefined : readKeyFile(keyFile),
+    secret: keyFile === undefined ? undefined : readKeyFiles(keyFile),
     directory,
     get pieceBytes() {
       return divideMemory(config).backupPieceBytes;

@@ -175,7 +175,8 @@ export class NodeUsers {
     this.#users = users;
     users.store = { change: (edit) => this.#cluster.change((lines) => edit(this.#protect(lines))) };
     users.lease = this.held;
-    this.#parts.config.onChange("requirepass", () => users.install(this.#protect(this.#stored)));
+    for (const name of ["requirepass", "requirepass-also"] as const)
+      this.#parts.config.onChange(name, () => users.install(this.#protect(this.#stored)));
     const started = this.#cluster.start(() => users.configured ?? this.#fromFile());
     if (await Promise.race([started.then(() => true), lost.then(() => false)])) return;
     if (!this.held.hasDocument) this.#guardByFile(started);

@@ -11,7 +11,7 @@ import { DiskFileSystem } from "../../base/disk/file-system.ts";
 import { tryLink } from "../../base/disk/scratch-files.ts";
 import { SystemProcessMemory } from "../../base/memory/process-memory.ts";
 import { openObjects } from "../objects/open-objects.ts";
-import { readKeyFile } from "../repository/keys.ts";
+import { readKeyFiles } from "../repository/keys.ts";
 import { Sender } from "./sender.ts";
 import type { BackupWorkerSetup, SenderAnswer, SenderCall } from "./worker-sender.ts";
 
@@ -37,7 +37,7 @@ function start({ objects, keyFile, ...setup }: BackupWorkerSetup, xxhash: XXHash
   return new Sender({
     ...setup,
     objects: openObjects(objects, { clock, random, warn }),
-    readSecret: keyFile === undefined ? undefined : () => readKeyFile(keyFile),
+    readSecret: keyFile === undefined ? undefined : () => readKeyFiles(keyFile),
     random: secretBytes,
     fileSystem: new DiskFileSystem(),
     tryLink,

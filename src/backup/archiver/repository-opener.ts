@@ -10,6 +10,7 @@
 import { StartupError } from "../../base/errors.ts";
 import { ObjectStoreError } from "../objects/object-store.ts";
 import { RepositoryError } from "../repository/format.ts";
+import type { KeySecrets } from "../repository/keys.ts";
 import { historyName, type LineRef } from "../repository/names.ts";
 import {
   ignoreRefusal,
@@ -21,7 +22,7 @@ import {
 
 export interface OpenerOptions extends RepositoryOptions {
   /** Returns the secret that the key file has now. Throws StartupError. */
-  readonly readSecret?: (() => string) | undefined;
+  readonly readSecret?: (() => KeySecrets) | undefined;
 }
 
 /** Without both fields, any repository is the node's own, and one is begun where there is none. */
@@ -57,7 +58,7 @@ class MissingRepository extends RepositoryError {}
 export class RepositoryOpener {
   readonly #options: OpenerOptions;
   /** The secret that has last fitted, or that of the start. */
-  #secret: string | undefined;
+  #secret: KeySecrets | undefined;
   /** The argument of the last open(), with the id once that is known. */
   #own: OwnRepository = {};
   /** Follows the name of a trial's object once the store has refused that: MinIO limits the versions of an object. */

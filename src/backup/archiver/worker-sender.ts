@@ -1,14 +1,16 @@
 /** Runs the Sender in a Worker (backup-worker.ts). If the Worker ends, its calls fail, and the next call starts another. */
+
 import type { Clock } from "../../base/clock.ts";
 import { workerAddress } from "../../base/process/own-program.ts";
 import type { ObjectsOptions } from "../objects/open-objects.ts";
+import type { KeySecrets } from "../repository/keys.ts";
 import type { Sending } from "./sender.ts";
 
 /** It holds secrets: never log it. */
 export interface BackupWorkerSetup {
   readonly objects: ObjectsOptions;
   /** The secret that `keyFile` had at the start. */
-  readonly secret: string | undefined;
+  readonly secret: KeySecrets | undefined;
   readonly keyFile?: string | undefined;
   readonly directory: string;
   /** Follows maxmemory, so each call carries it. */

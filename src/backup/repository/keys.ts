@@ -41,6 +41,8 @@ const schema = z.strictObject({
 const laterSchema = z.object({ version: z.int().gt(REPOSITORY_VERSION) });
 
 export type RepositoryDocument = Omit<z.infer<typeof schema>, "version" | "checksum">;
+/** One secret, or several of which one has to fit. A new repository gets the first. */
+export type KeySecrets = string | readonly string[];
 export type RandomBytes = (bytes: number) => Uint8Array;
 
 export interface RepositoryKeys {
@@ -69,11 +71,32 @@ export function readKeyFile(path: string): string {
   return secret;
 }
 
+/**
+ * Returns the secrets of a key file and of the file beside it whose name ends in `.also`, if that exists. One of the two fits at
+ * each moment of a change of the key. Throws StartupError.
+ */
+export function readKeyFiles(path: string): KeySecrets {
+  // The second file is read first: at the end of a change its key moves into the first, and then it is removed.
+  const second = readSecondKey(`${path}.also`);
+  const first = readKeyFile(path);
+  return second === undefined ? first : [first, second];
+}
+
+function readSecondKey(path: string): string | undefined {
+  try {
+    return readKeyFile(path);
+  } catch (error) {
+    if (((error as Error).cause as NodeJS.ErrnoException)?.code === "ENOENT") return undefined;
+    throw error;
+  }
+}
+
 export function newRepositoryDocument(
-  secret: string | undefined,
+  secrets: KeySecrets | undefined,
   random: RandomBytes,
 ): RepositoryDocument {
   const id = Buffer.from(random(ID_BYTES)).toString("hex");
+  const [secret] = [secrets].flat();
   return secret === undefined ? { id } : withKey(id, random(KEY_BYTES), secret, random);
 }
 
@@ -91,7 +114,7 @@ export function withKey(
 /** Returns the repository's key; undefined if it is not encrypted. Throws RepositoryError unless the secret fits. */
 export function unwrapKey(
   { id, key }: RepositoryDocument,
-  secret: string | undefined,
+  secret: KeySecrets | undefined,
   address: string,
 ): Buffer | undefined {
   if (key === undefined && secret === undefined) return undefined;
@@ -105,7 +128,10 @@ export function unwrapKey(
     );
   const salt = Buffer.from(key.salt, "hex");
   const wrapped = Buffer.from(key.wrapped, "hex");
-  const unwrapped = decrypt(Buffer.from(secret), salt, Buffer.from(id), wrapped);
+  const unwrapped = [secret]
+    .flat()
+    .map((one) => decrypt(Buffer.from(one), salt, Buffer.from(id), wrapped))
+    .find((one) => one !== undefined);
   if (unwrapped === undefined)
     throw new RepositoryError(
       `the key file does not fit the backup in ${address}: give the file that it was made with, or the one of the last \`dkv backup rekey\``,

@@ -61,6 +61,7 @@ import {
   decodeRepositoryDocument,
   deriveKeys,
   encodeRepositoryDocument,
+  type KeySecrets,
   newRepositoryDocument,
   type RandomBytes,
   REPOSITORY_OBJECT,
@@ -106,8 +107,8 @@ const LINK_BYTES = 8;
 
 export interface RepositoryOptions {
   readonly objects: ObjectStore;
-  /** The result of readKeyFile(); undefined for a repository without encryption. */
-  readonly secret?: string | undefined;
+  /** The result of readKeyFiles(); undefined for a repository without encryption. */
+  readonly secret?: KeySecrets | undefined;
   readonly random: RandomBytes;
 }
 

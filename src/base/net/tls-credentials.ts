@@ -196,6 +196,12 @@ export class TlsCredentials {
     return firstDue([...chains, ...authorities].map(lifeOf));
   }
 
+  /** The serial number of the server's certificate, then those of all authorities. */
+  get serials(): string[] {
+    const { server, authorities } = this.#loaded;
+    return [server.leaf, ...authorities].map(({ serialNumber }) => serialNumber);
+  }
+
   /** Of several intermediates or authorities, only the one that ends first is listed. */
   get certificates(): CertificateInUse[] {
     const { server, client, authorities } = this.#loaded;

@@ -22,6 +22,8 @@
  * recorded can be played again, and both names, so nobody speaks for another. The dialer proves itself first: who only
  * connects learns nothing that a guess of the secret could be tried on. Without a secret the key is empty.
  *
+ * The dialer uses its first secret. The acceptor also takes a proof by its second one, and answers with the secret that has fitted.
+ *
  * Over TLS the HMAC also covers 32 bytes of the connection's keying material, after CHALLENGE. So a relay that has a valid
  * certificate and no secret cannot pass the proofs from one TLS connection to another.
  */
@@ -62,6 +64,8 @@ export interface HandshakeOptions {
   readonly identity: LinkIdentity;
   /** Empty: none. */
   readonly secret: Uint8Array;
+  /** Accepted as well. Empty or undefined: none. */
+  readonly secondSecret?: Uint8Array | undefined;
   readonly windowBytes: number;
   readonly nonce: Uint8Array;
   /** Returns the keying material of the TLS connection, after its handshake. Undefined for a link in clear. */
@@ -233,8 +237,11 @@ export class AcceptorHandshake implements Handshake {
   }
 
   #accept(proof: Buffer, hello: Buffer): HandshakeStep {
-    const options = this.#options;
-    if (!isEqual(proof, prove("dialer", options, hello, this.#challenge))) return refuse("secret");
+    const { secret, secondSecret } = this.#options;
+    const options = (secondSecret?.length ? [secret, secondSecret] : [secret])
+      .map((one) => ({ ...this.#options, secret: one }))
+      .find((one) => isEqual(proof, prove("dialer", one, hello, this.#challenge)));
+    if (options === undefined) return refuse("secret");
     const peer = {
       nodeId: readId(hello, 36),
       incarnation: Number(hello.readBigUInt64LE(8)),

@@ -60,6 +60,8 @@ export interface SocketTransportOptions {
   readonly identity: LinkIdentity;
   /** Empty is refused unless `allowsNoSecret`, without TLS: then whoever reaches the port is a member. */
   readonly secret: Uint8Array;
+  /** Accepted as well. Both are read for each handshake. */
+  readonly secondSecret?: Uint8Array | undefined;
   readonly allowsNoSecret?: boolean;
   /** To listen on; port 0 lets the system choose. */
   readonly address: Address;
@@ -410,10 +412,11 @@ export class SocketTransport implements Transport, ConnectionHost, DialerHost {
   }
 
   #handshakeOptions(socket: PeerSocket, isTls: boolean): HandshakeOptions {
-    const { identity, secret, random } = this.#options;
+    const { identity, secret, secondSecret, random } = this.#options;
     const nonce = random.bytes(NONCE_BYTES);
     const binding = isTls ? () => bindingOf(socket) : undefined;
-    return { identity, secret, nonce, binding, windowBytes: this.limits.windowBytes };
+    const { windowBytes } = this.limits;
+    return { identity, secret, secondSecret, nonce, binding, windowBytes };
   }
 
   /** With TLS, `open` comes before the TLS handshake, so the limits for handshakes cover that, too. */

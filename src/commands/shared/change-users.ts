@@ -3,7 +3,7 @@ import { CommandError } from "../../base/reply-errors.ts";
 import { hasAllChannels } from "../../execution/access/configured-users.ts";
 import { applyRules, BadRule, parseRules } from "../../execution/access/rules.ts";
 import { DEFAULT_USER } from "../../execution/access/user.ts";
-import { checkSize, passwordRule, type UserLines } from "../../execution/access/user-lines.ts";
+import { checkSize, passwordRules, type UserLines } from "../../execution/access/user-lines.ts";
 import type { Client } from "../../execution/client.ts";
 import type { CommandContext, ServerContext } from "../../execution/handler.ts";
 
@@ -82,6 +82,6 @@ export function passOnRequirepass(context: CommandContext): void {
   const place = client.transaction?.place ?? 0;
   // The first run decides: a later command of the transaction may define `default`.
   if (!outcomes.has(place) && !before.has(DEFAULT_USER)) outcomes.set(place, { before });
-  const words = ["resetpass", passwordRule(server.config.get("requirepass"))];
+  const words = ["resetpass", ...passwordRules(server.config)];
   changeUsers(context, (lines) => withRules(server, lines, DEFAULT_USER, words));
 }

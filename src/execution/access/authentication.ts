@@ -14,12 +14,13 @@ export const HELLO_NO_AUTH =
  * depend on how much of the password is right.
  */
 export function isPasswordAccepted(
-  required: string,
+  accepted: readonly string[],
   user: string,
   password: string | Uint8Array,
 ): boolean {
   if (user !== DEFAULT_USER) return false;
-  return required === "" || timingSafeEqual(digest(password), digest(required));
+  const given = digest(password);
+  return accepted.length === 0 || accepted.some((one) => timingSafeEqual(given, digest(one)));
 }
 
 function digest(text: string | Uint8Array): Buffer {

@@ -17,7 +17,7 @@ import { areSameLines } from "../../store/directory/users-file.ts";
 import { BAD_SYNTAX, SPACE_OR_NUL } from "./command-rights.ts";
 import { applyRules, BadRule, parseRules, READ, UserRules, WRITE } from "./rules.ts";
 import { DEFAULT_USER } from "./user.ts";
-import { checkSize, passwordRule, type UserLines } from "./user-lines.ts";
+import { checkSize, passwordRule, passwordRules, type UserLines } from "./user-lines.ts";
 
 const BOTH_SOURCES =
   "Configuring dkv with users defined in the configuration and at the same setting an ACL file path is invalid. Define the users either in the ACL file or in the configuration, but not in both";
@@ -55,7 +55,7 @@ function reconcile(config: Config, rules: UserRules, place: string, warn: Warn):
   const password = passwordRule(config.get("requirepass"));
   if (password === "nopass" || rules.passwords.has(password.slice(1))) return;
   if (rules.hasNoPassword) {
-    rules.apply(password);
+    for (const rule of passwordRules(config)) rules.apply(rule);
     warn(
       `'user default nopass' at ${place} has no effect: clients need the password of requirepass. Remove one of them`,
     );

@@ -1,6 +1,8 @@
 /** The users as text: the form in which they are stored, and in which files have them. */
 import { toBytes } from "../../base/bytes/byte-text.ts";
 import { CommandError } from "../../base/reply-errors.ts";
+import type { ConfigValues } from "../../config/directives.ts";
+import { acceptedSecrets } from "../../config/secrets.ts";
 import { hashOf } from "./rules.ts";
 
 /** The rules of each user (rules.ts), by name. Both have one character per byte. */
@@ -11,6 +13,12 @@ const LINES_BYTES_MAX = 4 * 1024 * 1024;
 /** Returns the rule that gives a user the password of `requirepass`. */
 export function passwordRule(requirepass: string): string {
   return requirepass === "" ? "nopass" : `#${hashOf(toBytes(requirepass))}`;
+}
+
+/** Returns the rules that give a user the passwords of `requirepass` and `requirepass-also`. */
+export function passwordRules(config: ConfigValues): string[] {
+  const passwords = acceptedSecrets(config, "requirepass");
+  return passwords.length === 0 ? ["nopass"] : passwords.map(passwordRule);
 }
 
 /** Throws CommandError if the users take too much memory. */

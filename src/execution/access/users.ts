@@ -3,7 +3,7 @@
  *
  *     ACL SETUSER ─► UserStore.change ─► stored ─► install() ─► each client gets its user's new rights, or is closed
  *
- * Until the lines define `default`, that user may do everything and has the password of `requirepass`.
+ * Until the lines define `default`, that user may do everything and has the passwords of `requirepass` and `requirepass-also`.
  */
 import { toBytes } from "../../base/bytes/byte-text.ts";
 import type { Clock } from "../../base/clock.ts";
@@ -12,7 +12,7 @@ import type { Client } from "../client.ts";
 import { TOPIC_KINDS } from "../pubsub/topics.ts";
 import { readConfiguredUsers } from "./configured-users.ts";
 import { ALL_RIGHTS, DEFAULT_USER, NO_USER, SYSTEM_USER, User } from "./user.ts";
-import { passwordRule, type UserLines } from "./user-lines.ts";
+import { passwordRules, type UserLines } from "./user-lines.ts";
 
 /** Keeps the users of a server or of a cluster. */
 export interface UserStore {
@@ -80,7 +80,8 @@ export class Users {
     this.#options = options;
     this.configured = readConfiguredUsers(options.config, options.warn);
     this.install(this.configured ?? new Map());
-    options.config.onChange("requirepass", () => this.install(this.#lines));
+    for (const name of ["requirepass", "requirepass-also"] as const)
+      options.config.onChange(name, () => this.install(this.#lines));
   }
 
   get lines(): UserLines {
@@ -98,7 +99,7 @@ export class Users {
 
   /** The text of `default` while the lines do not define it. */
   get plainDefault(): string {
-    return `on ${passwordRule(this.#options.config.get("requirepass"))} ${ALL_RIGHTS}`;
+    return `on ${passwordRules(this.#options.config).join(" ")} ${ALL_RIGHTS}`;
   }
 
   /** Puts the lines into effect. Throws BadRule, and changes nothing then. */

@@ -56,7 +56,7 @@ function authenticate(context: SentinelContext, name: string, index: number): bo
   }
   const user = isOfCluster ? service.users.authenticate(name, password) : undefined;
   const bytes = Buffer.from(password, "latin1");
-  if (user === undefined && !isPasswordAccepted(service.password, name, bytes)) {
+  if (user === undefined && !isPasswordAccepted(service.passwords, name, bytes)) {
     reply.error(WRONG_PASSWORD);
     return false;
   }
@@ -69,7 +69,7 @@ function auth(context: SentinelContext): void {
   const { service, request, reply } = context;
   const user = request.count === 3 ? request.latin1(1) : DEFAULT_USER;
   if (request.count > 3) reply.error(SYNTAX_ERROR);
-  else if (request.count === 2 && service.password === "") reply.error(NO_PASSWORD);
+  else if (request.count === 2 && service.passwords.length === 0) reply.error(NO_PASSWORD);
   else if (authenticate(context, user, request.count - 1)) reply.ok();
 }
 

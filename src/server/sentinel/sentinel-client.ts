@@ -27,7 +27,7 @@ export interface SentinelService {
   readonly nodeId: string;
   readonly port: number;
   /** Empty: none. */
-  readonly password: string;
+  readonly passwords: readonly string[];
   /** The users of the data port. Their `default` does not apply here. */
   readonly users: Pick<Users, "authenticate" | "named" | "lease">;
   readonly redisVersion: string;

@@ -11,6 +11,7 @@ import type { SocketEvents, StreamSocket } from "../../base/net/stream-socket.ts
 import type { TlsCredentials } from "../../base/net/tls-credentials.ts";
 import { redisVersion } from "../../base/redis-version.ts";
 import type { Config } from "../../config/config.ts";
+import { acceptedSecrets } from "../../config/secrets.ts";
 import type { SentinelFollowers } from "../../execution/shown-role.ts";
 import { type ConnectionAdmission, MAX_CLIENTS_REPLY } from "../ports/admission.ts";
 import { isLoopback, listenOnAll, type TcpPlace, tuneSocket } from "../ports/network.ts";
@@ -99,7 +100,9 @@ export class SentinelPort {
     return {
       nodeId,
       port: config.get("sentinel-port"),
-      password: config.get("sentinel-password"),
+      get passwords() {
+        return acceptedSecrets(config, "sentinel-password");
+      },
       users,
       get redisVersion() {
         return redisVersion(config);

@@ -65,7 +65,7 @@ export class SentinelSession implements SentinelClient {
     this.id = id;
     this.#socket = socket;
     this.#host = host;
-    this.isAuthenticated = service.password === "";
+    this.isAuthenticated = service.passwords.length === 0;
     this.#context = { service, client: this, request: new Request(), reply: this.#reply };
   }
 

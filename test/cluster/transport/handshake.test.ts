@@ -65,6 +65,23 @@ describe("the handshake", () => {
     expect(run(dialerOf(), acceptorOf({ secret }))).toMatchObject([{ reason: "secret" }]);
   });
 
+  test("links nodes that are one round of a rotation apart, and no others", () => {
+    const [old, fresh] = [SECRET, Buffer.from("the next secret")];
+    const rounds = [
+      { secret: old },
+      { secret: old, secondSecret: fresh },
+      { secret: fresh, secondSecret: old },
+      { secret: fresh, secondSecret: Buffer.alloc(0) },
+    ];
+    const links = (from: number, to: number) =>
+      run(dialerOf(rounds[from]), acceptorOf(rounds[to])).at(-1)!.kind === "done";
+    for (const a of rounds.keys())
+      for (const b of rounds.keys())
+        expect([a, b, links(a, b) && links(b, a)]).toEqual([a, b, Math.abs(a - b) <= 1]);
+    const none = dialerOf({ secret: Buffer.alloc(0) });
+    expect(run(none, acceptorOf(rounds[3]))).toMatchObject([{ reason: "secret" }]);
+  });
+
   test("refuses another cluster, another secret, and a node that was not meant", () => {
     const identity = { clusterId: "d".repeat(40), nodeId: A, incarnation: 1 };
     expect(run(dialerOf({ identity }), acceptorOf())).toMatchObject([{ reason: "cluster id" }]);

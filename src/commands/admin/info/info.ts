@@ -11,6 +11,7 @@ import { MODULES } from "../../shared/modules.ts";
 import { dkvFields, keyspaceFields, persistenceFields } from "./engine.ts";
 import { memoryFields } from "./memory.ts";
 import { clusterFields, replicationFields } from "./replication.ts";
+import { secretFields } from "./secrets.ts";
 import { clientFields, cpuFields, serverFields } from "./server.ts";
 import {
   commandStatisticsFields,
@@ -25,7 +26,7 @@ interface Section {
   readonly head: string;
   /** Shown without an argument. */
   readonly isDefault: boolean;
-  /** It repeats fields of other sections, so only its own name shows it. */
+  /** Only its own name shows it: it repeats fields of other sections, or is not for monitoring. */
   readonly isExcerpt?: true;
   fields(server: ServerContext, client: Client, readMemory: () => MemoryReading): InfoField[];
 }
@@ -52,6 +53,7 @@ const SECTIONS: readonly Section[] = [
   { head: "Keyspace", isDefault: true, fields: keyspaceFields },
   { head: "dkv", isDefault: true, fields: (server, _, read) => dkvFields(server, read()) },
   { head: "Summary", isDefault: false, isExcerpt: true, fields: summaryFields },
+  { head: "Secrets", isDefault: false, isExcerpt: true, fields: secretFields },
 ];
 
 /** Returns whether a request asks for a section. `words` are its arguments in lower case. */
