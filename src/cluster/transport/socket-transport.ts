@@ -16,7 +16,7 @@ import type { Logger } from "../../base/logger.ts";
 import { freeBuffer } from "../../base/memory/slab-pool.ts";
 import { connectHost } from "../../base/net/connect-host.ts";
 import { DNS_ADVICE, hostNames } from "../../base/net/host-names.ts";
-import { RenewedListener } from "../../base/net/tls-listening.ts";
+import { type OpenSocket, RenewedListener } from "../../base/net/tls-listening.ts";
 import {
   AcceptorHandshake,
   DialerHandshake,
@@ -135,19 +135,19 @@ export class SocketTransport implements Transport, ConnectionHost, DialerHost {
     const parts = { credentials: tls.credentials, clock, logger };
     for (const host of this.#hosts) {
       // After port 0, a renewal keeps the port that the system has chosen.
-      const listen = () =>
-        this.#listenOn(host, this.tlsPort ?? tls.secondPort ?? address.port, tls);
+      const listen = (socket?: OpenSocket) =>
+        this.#listenOn(host, this.tlsPort ?? tls.secondPort ?? address.port, tls, socket);
       this.#tlsListeners.push(new RenewedListener(parts, listen));
     }
   }
 
-  #listenOn(host: string, port: number, tls?: PeerTls): PeerListener {
+  #listenOn(host: string, port: number, tls?: PeerTls, open?: OpenSocket): PeerListener {
     const isTls = tls !== undefined;
     // Or the socket of `::` would take IPv4's port as well, which has one of its own.
     const place = { hostname: host, port, ipv6Only: host.includes(":") };
     try {
       return Bun.listen<PeerConnection | undefined>({
-        ...place,
+        ...((open ?? place) as typeof place),
         data: undefined,
         ...(isTls && { tls: tls.credentials.forListening("yes") }),
         socket: this.#socketHandlers((socket) => this.#onAccepted(socket, isTls), isTls),

@@ -10,7 +10,7 @@ import type { Socket, TCPSocketListener } from "bun";
 import type { Clock, Timer } from "../../base/clock.ts";
 import type { Logger } from "../../base/logger.ts";
 import type { TlsCredentials } from "../../base/net/tls-credentials.ts";
-import { RenewedListener } from "../../base/net/tls-listening.ts";
+import { type OpenSocket, RenewedListener } from "../../base/net/tls-listening.ts";
 import { listenOnAll, type TcpPlace } from "../../server/ports/network.ts";
 import { HttpConnection, type HttpConnectionHost, type HttpRoutes } from "./http-connection.ts";
 
@@ -54,7 +54,9 @@ export class HttpListener implements HttpConnectionHost {
     this.#listeners = listenOnAll({ bind, port, directives: "http-port and http-bind" }, (place) =>
       credentials === undefined
         ? this.#listenOn(place)
-        : new RenewedListener({ credentials, clock, logger }, () => this.#listenOn(place)),
+        : new RenewedListener({ credentials, clock, logger }, (socket) =>
+            this.#listenOn(socket ?? place),
+          ),
     );
   }
 
@@ -85,10 +87,10 @@ export class HttpListener implements HttpConnectionHost {
     this.#sweep = undefined;
   }
 
-  #listenOn(place: TcpPlace): TCPSocketListener<HttpConnection | undefined> {
+  #listenOn(place: TcpPlace | OpenSocket): TCPSocketListener<HttpConnection | undefined> {
     const { credentials } = this.#options;
     return Bun.listen<HttpConnection | undefined>({
-      ...place,
+      ...(place as TcpPlace),
       ...(credentials && { tls: credentials.forListening("no") }),
       data: undefined,
       socket: {

@@ -14,7 +14,11 @@ import { freeBuffer } from "../../base/memory/slab-pool.ts";
 import type { SocketEvents } from "../../base/net/stream-socket.ts";
 import type { TlsCredentials } from "../../base/net/tls-credentials.ts";
 import { endMsOf } from "../../base/net/tls-files.ts";
-import { type RenewalParts, RenewedListener } from "../../base/net/tls-listening.ts";
+import {
+  type OpenSocket,
+  type RenewalParts,
+  RenewedListener,
+} from "../../base/net/tls-listening.ts";
 import type { Config } from "../../config/config.ts";
 import { listenOnAll, type TcpPlace, tuneSocket } from "./network.ts";
 import { TlsSocket } from "./tls-socket.ts";
@@ -88,7 +92,7 @@ export class TlsListener {
     const { config, port, directives } = options;
     this.#listeners = listenOnAll(
       { bind: config.get("bind"), port, directives },
-      (place) => new RenewedListener(options, () => this.#listenOn(place)),
+      (place) => new RenewedListener(options, (socket) => this.#listenOn(socket ?? place)),
     );
   }
 
@@ -98,10 +102,10 @@ export class TlsListener {
     for (const socket of [...this.#handshakes.keys()]) this.#cut(socket);
   }
 
-  #listenOn(place: TcpPlace) {
+  #listenOn(place: TcpPlace | OpenSocket) {
     const { credentials } = this.#options;
     return Bun.listen<SocketEvents | undefined>({
-      ...place,
+      ...(place as TcpPlace),
       tls: credentials.forListening(credentials.clientCertificates),
       allowHalfOpen: true,
       data: undefined,

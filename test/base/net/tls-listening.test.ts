@@ -1,8 +1,44 @@
-/** RenewedListener when its port cannot be opened again. */
-import { expect, mock, test } from "bun:test";
-import { RenewedListener } from "../../../src/base/net/tls-listening.ts";
+import { afterAll, expect, mock, test } from "bun:test";
+import { connect } from "node:tls";
+import { type OpenSocket, RenewedListener } from "../../../src/base/net/tls-listening.ts";
 import { RecordingLogger } from "../../cluster/transport/transport-support.ts";
+import { removeCertificates, testCertificates } from "../../support/certificates.ts";
 import { SimulatedClock } from "../../support/simulated-clock.ts";
+
+afterAll(removeCertificates);
+
+test("RenewedListener serves the connections that wait in the queue with the new certificate", async () => {
+  const { authority, server, client } = testCertificates();
+  const parts = { clock: new SimulatedClock(0), logger: new RecordingLogger() };
+  const onChange = mock((_renew: () => void) => () => undefined);
+  let { cert, key } = server;
+  const place = { hostname: "127.0.0.1", port: 0 };
+  const listen = (open?: OpenSocket) =>
+    Bun.listen({
+      ...((open ?? place) as typeof place),
+      tls: { cert, key },
+      socket: { data: () => undefined },
+    });
+  const listener = new RenewedListener({ ...parts, credentials: { onChange } }, listen);
+  const serialSeen = () =>
+    new Promise((resolve, reject) => {
+      const options = { ca: authority.cert, checkServerIdentity: () => undefined };
+      const socket = connect(listener.port!, place.hostname, options, () => {
+        resolve(socket.getPeerCertificate().serialNumber);
+        socket.destroy();
+      }).on("error", reject);
+    });
+  for (const next of [client, server, client]) {
+    const seen = serialSeen();
+    // The kernel has the connection after this tick, and the listener gets it only in the next turn.
+    await new Promise((resolve) => process.nextTick(resolve));
+    ({ cert, key } = next);
+    onChange.mock.calls[0]![0]();
+    expect(await seen).toBe(next.serial);
+  }
+  listener.stop(true);
+  await expect(serialSeen()).rejects.toThrow("ECONNREFUSED");
+});
 
 test("RenewedListener logs a taken port once, and tries every second until it listens or stops", () => {
   const clock = new SimulatedClock(0);
