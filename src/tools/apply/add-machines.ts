@@ -4,7 +4,8 @@
  */
 import { Option } from "commander";
 import { listText } from "../../base/text/figures.ts";
-import { checkHosts, signCertificate } from "../setup/init-cluster.ts";
+import { namesOfMachine, signCertificate } from "../setup/certificates.ts";
+import { checkHosts } from "../setup/init-cluster.ts";
 import { ZOOKEEPER_FILES } from "../setup/machine-files.ts";
 import { ToolError } from "../tool-error.ts";
 import { listArgument } from "./apply-options.ts";
@@ -59,7 +60,11 @@ function withMachine(
           hint: `Put them back. With your own CA, copy ${model.path} for ${host} without ZooKeeper's files, and edit it first.`,
         },
       );
-    const signed = signCertificate(system, { certificate, key }, host);
+    const signed = signCertificate(
+      system,
+      { certificate, key },
+      namesOfMachine(host, folder.certificates),
+    );
     files.set("node.key", signed.key).set("node.pem", signed.certificate);
   }
   return folder.with([...files].map(([name, content]) => [`${host}/${name}`, content]));

@@ -1,6 +1,8 @@
 /** The running cluster, as a procedure sees it from the operator's machine: through its clients' port. */
 import { addressOf } from "../../base/text/typed-words.ts";
 import { addressesOf, clientOptions } from "../client/connection-options.ts";
+import { decodeReply } from "../client/reply-value.ts";
+import { errorOf, type ServerAddress } from "../client/resp-client.ts";
 import { judge } from "../cluster/check/verdict.ts";
 import { writerOf } from "../cluster/cluster-names.ts";
 import { askedNodes, ClusterCamera, type ClusterPicture } from "../cluster/cluster-picture.ts";
@@ -11,6 +13,7 @@ import { ToolError } from "../tool-error.ts";
 import type { ClusterFolder } from "./folder/cluster-folder.ts";
 import { connectionOf } from "./folder/folder-connection.ts";
 
+const ASK_MS = 30_000;
 const HANDOVER_MS = 30_000;
 
 export interface SeenNode {
@@ -50,6 +53,8 @@ export interface ClusterAccess {
   /** Throws ToolError if clients use commands that a sharded cluster refuses. */
   requireShardable(): Promise<void>;
   shard(): Promise<void>;
+  /** Returns the text of one node's reply. Throws ToolError, also for an error reply. */
+  ask(node: ServerAddress, words: readonly string[]): Promise<string>;
   close(): void;
 }
 
@@ -133,6 +138,13 @@ export class RunningCluster implements ClusterAccess {
   async shard(): Promise<void> {
     const picture = await this.#camera.take();
     if (picture.mode !== "sharded") await changeMode(this.#camera, picture, "sharded");
+  }
+
+  async ask(node: ServerAddress, words: readonly string[]): Promise<string> {
+    const reply = await (await this.#camera.clientOf(node)).request(words, ASK_MS);
+    const error = errorOf(reply);
+    if (error !== undefined) throw new ToolError(`${addressOf(node)} answers: ${error}`);
+    return `${decodeReply(reply)}`;
   }
 
   close(): void {

@@ -8,7 +8,7 @@ import { storeRecord } from "./folder/folder-store.ts";
 import type { MachineService } from "./folder/services.ts";
 import { requireProgram, sessionOf } from "./machine-steps.ts";
 import type { ApplyProcedure, Plan, ProcedureContext, Step } from "./procedure.ts";
-import { requireOwnMachine, requireSameSecrets } from "./refusals.ts";
+import { requireOwnMachine, requireSameSecrets, requireSecondSecrets } from "./refusals.ts";
 import { observeAll, prepareSteps, rollSteps } from "./rolling.ts";
 import { checkCluster } from "./waiting.ts";
 
@@ -102,6 +102,7 @@ export async function planChanges(context: ProcedureContext): Promise<Plan> {
 
 /** Throws ToolError if a machine is not the folder's, or would have no program. */
 export function requireMachines(context: ProcedureContext): void {
+  requireSecondSecrets(context);
   for (const machine of context.folder.machines) {
     const state = context.states.get(machine.host)!;
     requireOwnMachine(machine, state);

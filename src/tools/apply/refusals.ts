@@ -27,12 +27,17 @@ const FIXED: Readonly<Record<string, Reading>> = {
   "ZooKeeper's myid": file("myid"),
 };
 
-/** By the word of `cluster rotate`. A node with a new value cannot work with the others, or with its clients. */
-const SECRETS: Readonly<Record<string, Reading>> = {
-  password: directive("requirepass"),
-  secret: directive("cluster-secret"),
-  "backup-key": (machine) =>
-    machine.settings.get("backup-to") ? file("backup.key")(machine) : undefined,
+/** The first version whose nodes accept two secrets. */
+export const SECOND_SECRETS_SINCE = "0.13.0";
+
+/** The first and the second value, by the word of `cluster rotate`. A node with a new value cannot work with the others, or with its clients. */
+const SECRETS: Readonly<Record<string, readonly [Reading, Reading]>> = {
+  password: [directive("requirepass"), directive("requirepass-also")],
+  secret: [directive("cluster-secret"), directive("cluster-secret-also")],
+  "backup-key": [
+    (machine) => (machine.settings.get("backup-to") ? file("backup.key")(machine) : undefined),
+    file("backup.key.also"),
+  ],
 };
 
 const installedFolder = ({ host }: MachineFolder, { files }: MachineState) =>
@@ -73,14 +78,26 @@ export function requireSameSecrets({ folder, states }: ProcedureContext): void {
     const node = states.get(machine.host)?.services.get(machine.service("node")!.unit);
     return node?.activity === "running" && node.hasData;
   });
-  for (const [name, read] of Object.entries(SECRETS)) {
+  for (const [name, [first, second]] of Object.entries(SECRETS)) {
+    const accepts = (one: MachineFolder, other: MachineFolder) =>
+      first(one) === undefined || [undefined, first(one), second(one)].includes(first(other));
     const isChanged = (machine: MachineFolder) => {
-      const installed = read(installedFolder(machine, states.get(machine.host)!));
-      return installed !== undefined && read(machine) !== undefined && installed !== read(machine);
+      const installed = installedFolder(machine, states.get(machine.host)!);
+      return !accepts(installed, machine) || !accepts(machine, installed);
     };
     if (running.length > 1 && running.every(isChanged))
       throw new ToolError(`${folder.path} has another ${name} than the running nodes`, {
         hint: `Take the folder's newest copy, or put the former value back and run: dkv cluster rotate ${name}`,
       });
   }
+}
+
+/** Throws ToolError for a package whose nodes would know only one of a rotation's two secrets. */
+export function requireSecondSecrets({ folder, debian }: ProcedureContext): void {
+  const { rotation } = folder.record;
+  if (rotation === undefined || debian === undefined) return;
+  if (Bun.semver.order(debian.version, SECOND_SECRETS_SINCE) < 0)
+    throw new ToolError(`dkv ${debian.version} cannot take part in a rotation`, {
+      hint: `First bring it to its end: dkv cluster rotate ${rotation.name}`,
+    });
 }

@@ -9,6 +9,7 @@ import {
   integerArgument,
 } from "../client/connection-options.ts";
 import type { ToolEnvironment } from "../environment.ts";
+import { addRotateCommand } from "../rotate/rotate-command.ts";
 import { addSetupCommands, type SetupEnvironment } from "../setup/setup-commands.ts";
 import { type Style, styleFor } from "../terminal/text-table.ts";
 import { EXIT_FAILED, EXIT_OK } from "../tool-error.ts";
@@ -77,6 +78,7 @@ Examples:
   addMendCommand(cluster, environment, keep);
   addSetupCommands(cluster, environment);
   addApplyCommand(cluster, environment);
+  addRotateCommand(cluster, environment);
   return cluster;
 }
 

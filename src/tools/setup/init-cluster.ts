@@ -6,19 +6,17 @@
  */
 import { isIP, isIPv6 } from "node:net";
 import { join } from "node:path";
-import { utf8BytesOf } from "../../base/disk/text-file.ts";
 import type { LocalSystem } from "../../base/process/local-system.ts";
 import { counted } from "../../base/text/figures.ts";
 import { shellWord } from "../../base/text/typed-words.ts";
 import { Config } from "../../config/config.ts";
 import { ToolError } from "../tool-error.ts";
+import { makeAuthority, namesOfMachine, signCertificate } from "./certificates.ts";
 import { dkvConf, PLACES, PORTS, type SetupPlan, secretsConf, zooCfg } from "./machine-files.ts";
 
 /** A mistyped address is not a name: the last label is no number, and does not follow three numbers alone. */
 const HOST_NAME = /^(?!(\d+\.){3}[^.]*$)([a-z\d][a-z\d-]*\.)*(?!\d+$)[a-z\d][a-z\d-]*$/i;
 const LOCAL_HOST = /^(localhost|127\.[\d.]+|0\.0\.0\.0|::1?)$|%/;
-const NEW_CERTIFICATE =
-  "req -x509 -config /dev/null -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -days 3650";
 
 export function initCluster(plan: SetupPlan, system: LocalSystem): void {
   checkHosts(plan);
@@ -86,61 +84,19 @@ function writeFolders(plan: SetupPlan, system: LocalSystem): void {
 }
 
 function writeCertificates(plan: SetupPlan, system: LocalSystem): void {
-  const authority = join(plan.out, "ca");
-  makeCertificate(system, authority, [
-    ...["-subj", "/CN=dkv-authority"],
-    ...["-addext", "basicConstraints=critical,CA:TRUE"],
-    ...["-addext", "keyUsage=critical,keyCertSign"],
-  ]);
-  const trusted = system.read(`${authority}.pem`);
+  const authority = makeAuthority(system);
+  system.create(join(plan.out, "ca.pem"), authority.certificate);
+  system.create(join(plan.out, "ca.key"), authority.key);
   for (const host of plan.hosts) {
     const folder = join(plan.out, host);
-    makeNodeCertificate(system, join(folder, "node"), authority, host);
-    system.create(join(folder, "ca.pem"), trusted);
+    const { certificate, key } = signCertificate(system, authority, namesOfMachine(host));
+    system.create(join(folder, "node.pem"), certificate);
+    system.create(join(folder, "node.key"), key);
+    system.create(join(folder, "ca.pem"), authority.certificate);
     if (plan.zookeeper !== undefined) continue;
-    const identity = ["node.key", "node.pem"].map((file) => system.read(join(folder, file)));
-    system.create(join(folder, "zookeeper.pem"), Buffer.concat(identity));
-    system.create(join(folder, "zookeeper-ca.pem"), trusted);
+    system.create(join(folder, "zookeeper.pem"), Buffer.concat([key, certificate]));
+    system.create(join(folder, "zookeeper-ca.pem"), authority.certificate);
   }
-}
-
-/** `authority` is the stem of the CA's files. */
-function makeNodeCertificate(system: LocalSystem, stem: string, authority: string, host: string) {
-  const name = `${isIP(host) === 0 ? "DNS" : "IP"}:${host}`;
-  makeCertificate(system, stem, [
-    ...["-subj", "/CN=dkv-node", "-CA", `${authority}.pem`, "-CAkey", `${authority}.key`],
-    ...["-addext", "basicConstraints=CA:FALSE"],
-    ...["-addext", "extendedKeyUsage=serverAuth,clientAuth"],
-    ...["-addext", `subjectAltName=${name},DNS:localhost,IP:127.0.0.1`],
-  ]);
-}
-
-interface KeyPair {
-  readonly certificate: Buffer;
-  readonly key: Buffer;
-}
-
-/** Returns a new certificate for a machine, and leaves no file. The first certificate of `authority` signs. Throws ToolError. */
-export function signCertificate(system: LocalSystem, authority: KeyPair, host: string): KeyPair {
-  return system.withScratch((scratch) => {
-    system.create(join(scratch, "ca.pem"), utf8BytesOf(authority.certificate));
-    system.create(join(scratch, "ca.key"), utf8BytesOf(authority.key));
-    makeNodeCertificate(system, join(scratch, "node"), join(scratch, "ca"), host);
-    const read = (name: string) => system.read(join(scratch, name));
-    return { certificate: read("node.pem"), key: read("node.key") };
-  });
-}
-
-/** Writes `stem`.key and `stem`.pem. */
-function makeCertificate(system: LocalSystem, stem: string, options: readonly string[]): void {
-  // OpenSSL keeps the mode of a file that exists.
-  for (const ending of ["key", "pem"]) system.create(`${stem}.${ending}`, "");
-  const files = ["-keyout", `${stem}.key`, "-out", `${stem}.pem`];
-  const result = system.run("openssl", [...NEW_CERTIFICATE.split(" "), ...options, ...files]);
-  if (!result.isSuccess)
-    throw new ToolError(`cannot make a certificate: ${result.output}`, {
-      hint: "Install OpenSSL 3, which --tls needs.",
-    });
 }
 
 /** Returns the ports and the next steps, as text. */

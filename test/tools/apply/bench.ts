@@ -109,8 +109,12 @@ export class Bench {
     }
   }
 
-  apply(flags: Partial<ApplyFlags> = {}, disturbance: Disturbance = {}): Promise<Outcome> {
+  apply(
+    flags: Partial<ApplyFlags> = {},
+    disturbance: Disturbance = {},
+    procedure: Procedure<ApplyFlags> = chooseProcedure({ wait: WAIT_MS, ...flags }),
+  ): Promise<Outcome> {
     const site = new ModelSite(this.world, this.programs, disturbance);
-    return this.run(chooseProcedure({ wait: WAIT_MS, ...flags }), flags, site);
+    return this.run(procedure, flags, site);
   }
 }

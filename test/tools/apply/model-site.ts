@@ -31,6 +31,7 @@ import {
   toFileSet,
   type World,
 } from "./model.ts";
+import { answerOf, noteRefusals } from "./model-secrets.ts";
 
 export class KilledError extends Error {}
 
@@ -227,6 +228,11 @@ function clusterIn(world: World): Immediate<ClusterAccess> {
       world.primary = successor?.host ?? world.primary;
       return successor && loadedBy(successor).address;
     },
+    ask({ host }, words) {
+      const node = running().find((each) => each.host === host);
+      if (node === undefined) throw new ToolError(`${host} does not answer`);
+      return answerOf(world, node, words);
+    },
     requireShardable: () => undefined,
     shard() {
       world.mode = "sharded";
@@ -268,7 +274,11 @@ export class ModelSite implements Site {
       const call = async (...args: unknown[]) => {
         if (this.#isKilled) throw new KilledError();
         if (name === "run") this.commandLines.push((args[0] as string[]).join(" "));
-        return await around(() => method(...args));
+        try {
+          return await around(() => method(...args));
+        } finally {
+          noteRefusals(this.#world);
+        }
       };
       return [name, call];
     });

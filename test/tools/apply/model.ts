@@ -52,6 +52,15 @@ export interface ModelMachine {
   services: Record<string, ModelService>;
 }
 
+export interface ModelSecrets {
+  /** What the applications have been given. */
+  clients: { password: string; ca: string | undefined };
+  /** The one that opens the repository. */
+  backupKey: string;
+  /** The hashes of the user default, if the cluster has stored it. */
+  storedPasswords?: string[];
+}
+
 export interface World {
   machines: Record<string, ModelMachine>;
   /** Hosts. */
@@ -72,6 +81,8 @@ export interface World {
   outages: string[];
   /** What no procedure may do. */
   violations: string[];
+  /** Undefined: no scenario looks at secrets. */
+  secrets?: ModelSecrets;
 }
 
 export function emptyMachine(host: string): ModelMachine {

@@ -3,6 +3,8 @@ import { chooseProcedure } from "../../../src/tools/apply/apply-command.ts";
 import { readFolder } from "../../../src/tools/apply/folder/folder-store.ts";
 import type { ApplyFlags } from "../../../src/tools/apply/procedure.ts";
 import { PROCEDURES } from "../../../src/tools/apply/procedures.ts";
+import { ROTATIONS } from "../../../src/tools/rotate/rotate-command.ts";
+import { procedureOf } from "../../../src/tools/rotate/rotation.ts";
 import { type Bench, type Outcome, removeBenches } from "./bench.ts";
 import { isServing, readFiles, serviceOn, toFileSet } from "./model.ts";
 import type { Disturbance } from "./model-site.ts";
@@ -58,15 +60,16 @@ async function complete(
 ) {
   const [data, begun] = [dataOf(bench), bench.world.begun.length];
   if (disturbance !== undefined) {
-    const disturbed = await bench.apply(flags, disturbance);
+    const disturbed = await bench.apply(flags, disturbance, scenario.procedure);
     expect(disturbed.exitCode, disturbed.text).toBe(
       disturbance.killAfter === undefined ? 1 : undefined,
     );
     expectDiscreet(disturbed);
+    scenario.meanwhile?.(bench);
     // The operator is back at once, or after the machines have come to rest.
     bench.pass(((disturbance.killAfter ?? disturbance.loseCall!) % 2) * 10);
   }
-  const outcome = await bench.apply(flags);
+  const outcome = await bench.apply(flags, {}, scenario.procedure);
   const { world } = bench;
   expect(outcome.exitCode, `${JSON.stringify(disturbance)}\n${outcome.text}`).toBe(0);
   expectDiscreet(outcome);
@@ -89,8 +92,8 @@ describe.each(SCENARIOS.map((each) => [each.name, each] as const))(
 
     beforeAll(async () => {
       before = await scenario.prepare();
-      flags = scenario.occasion(before, 1);
-      covered.add(chooseProcedure({ wait: 0, ...flags }).name);
+      flags = await scenario.occasion(before, 1);
+      covered.add((scenario.procedure ?? chooseProcedure({ wait: 0, ...flags })).name);
       undisturbed = before.copy();
       ({ callsOfSteps } = (await complete(scenario, undisturbed, flags)).site);
       scenario.verify(undisturbed, 1);
@@ -100,7 +103,9 @@ describe.each(SCENARIOS.map((each) => [each.name, each] as const))(
       const bench = before.copy();
       await complete(scenario, bench, flags, disturbance);
       scenario.verify(bench, 1);
-      const namesIn = ({ path }: Bench) => [...readFolder(path).files.keys()];
+      // A run that is killed after its last step has ended, so the next one retires one more key.
+      const namesIn = ({ path }: Bench) =>
+        [...readFolder(path).files.keys()].filter((name) => !name.includes(".until-"));
       expect(namesIn(bench)).toEqual(namesIn(undisturbed));
     }
 
@@ -112,7 +117,11 @@ describe.each(SCENARIOS.map((each) => [each.name, each] as const))(
         dataOf(bench),
         Object.values(world.machines).map(({ files, version }) => [files, version]),
       ];
-      const { exitCode, text } = await bench.apply({ ...flags, dryRun: true });
+      const { exitCode, text } = await bench.apply(
+        { ...flags, dryRun: true },
+        {},
+        scenario.procedure,
+      );
       expect([exitCode, text]).toEqual([0, expect.stringContaining("The plan has")]);
       expect(changeable(bench)).toEqual(changeable(before));
     });
@@ -141,7 +150,7 @@ describe.each(SCENARIOS.map((each) => [each.name, each] as const))(
       async () => {
         const bench = undisturbed.copy();
         expect((await bench.apply()).text).toContain("Nothing to do");
-        await complete(scenario, bench, scenario.occasion(bench, 2));
+        await complete(scenario, bench, await scenario.occasion(bench, 2));
         scenario.verify(bench, 2);
       },
       TEST_MS,
@@ -150,5 +159,6 @@ describe.each(SCENARIOS.map((each) => [each.name, each] as const))(
 );
 
 test("each procedure has a scenario", () => {
-  expect([...covered].sort()).toEqual(PROCEDURES.map(({ name }) => name).sort());
+  const all = [...PROCEDURES, ...ROTATIONS.map(procedureOf)];
+  expect([...covered].sort()).toEqual(all.map(({ name }) => name).sort());
 });

@@ -1,15 +1,23 @@
 /** The cases that procedures.test.ts disturbs. Each procedure of `cluster apply` needs one. */
 import { expect } from "bun:test";
-import type { ApplyFlags } from "../../../src/tools/apply/procedure.ts";
+import type { ApplyFlags, Procedure, RunFlags } from "../../../src/tools/apply/procedure.ts";
+import type { RotateFlags } from "../../../src/tools/rotate/rotation.ts";
+import { ROTATION_SCENARIOS } from "../rotate/scenarios.ts";
 import { Bench, HOSTS, LATER_HOSTS, NEW, OLD, packageOf } from "./bench.ts";
 import { emptyMachine, members } from "./model.ts";
+
+export type ScenarioFlags = Partial<ApplyFlags & RotateFlags>;
 
 export interface Scenario {
   readonly name: string;
   /** Returns the folder and the machines before the procedure. */
   prepare(): Promise<Bench>;
   /** Changes the bench as the procedure's occasion does, and returns its options. `round` is 1, and 2 for the second time. */
-  occasion(bench: Bench, round: number): Partial<ApplyFlags>;
+  occasion(bench: Bench, round: number): ScenarioFlags | Promise<ScenarioFlags>;
+  /** Default: the one of `cluster apply` that the options choose. */
+  readonly procedure?: Procedure<RunFlags>;
+  /** Checks what has to hold after a run that has stopped halfway. */
+  meanwhile?(bench: Bench): void;
   /** Checks what is special to it. All scenarios end with machines that match their folder. */
   verify(bench: Bench, round: number): void;
   /** Clients may notice it. */
@@ -63,4 +71,5 @@ export const SCENARIOS: readonly Scenario[] = [
     verify: ({ world }, round) =>
       expect([world.mode, members(world).length, world.stops]).toEqual(["sharded", 5 + round, []]),
   },
+  ...ROTATION_SCENARIOS,
 ];

@@ -27,6 +27,10 @@ export const RECORD_FILE = "state.json";
 const recordSchema = z.looseObject({
   /** `beginning`: the first set-up has started. `begun`: the cluster has served. A folder of 0.12.0 or earlier has neither. */
   cluster: z.enum(["beginning", "begun"]).optional(),
+  /** A rotation that has not ended, and the round that the folder has (rotate/rotation.ts). */
+  rotation: z
+    .object({ name: z.string(), round: z.int().min(1), isWaiting: z.boolean().optional() })
+    .optional(),
 });
 
 export type FolderRecord = z.infer<typeof recordSchema>;
@@ -125,6 +129,11 @@ export class ClusterFolder {
   /** The machines that have a service of this kind. */
   machinesWith(kind: MachineService["kind"]): MachineFolder[] {
     return this.machines.filter((each) => each.service(kind) !== undefined);
+  }
+
+  /** The machines' own certificates. */
+  get certificates(): Buffer[] {
+    return this.machines.flatMap(({ files }) => files.get("node.pem") ?? []);
   }
 
   text(path: string): string | undefined {

@@ -32,7 +32,17 @@ const ERROR_LINES_MAX = 8;
 
 /** The options of `backup list` that the directives `backup-…` have, too. */
 const BACKUP_OPTIONS =
-  "key-file s3-endpoint s3-region s3-credentials-file s3-role s3-ca-file s3-style".split(" ");
+  "key-file s3-endpoint s3-region s3-credentials-file s3-role s3-sse s3-kms-id s3-ca-file s3-style".split(
+    " ",
+  );
+
+/** Returns the options by which `dkv backup` reaches the repository of these settings. */
+export function backupOptionsOf(settings: MachineFolder["settings"]): string[] {
+  return BACKUP_OPTIONS.flatMap((name) => {
+    const value = settings.get(`backup-${name}`);
+    return value ? [`--${name}=${value}`] : [];
+  });
+}
 
 const OWED: readonly OwedWork[] = ["restart", "reload", "check"];
 const ROLES: Readonly<Record<string, ServiceState["role"]>> = {
@@ -195,10 +205,7 @@ export class ShellSession implements MachineSession {
   async hasRepository({ settings }: MachineFolder): Promise<boolean> {
     const place = settings.get("backup-to");
     if (!place) return false;
-    const options = BACKUP_OPTIONS.flatMap((name) => {
-      const value = settings.get(`backup-${name}`);
-      return value ? [`--${name}=${value}`] : [];
-    });
+    const options = backupOptionsOf(settings);
     const words = [this.#pathOf(PROGRAM), "backup", "list", "--quiet", ...options, "--", place];
     const { status, stderr } = await this.run(words, { user: "dkv", limitMs: CHECK_MS });
     if (status <= 1) return true;
