@@ -10,28 +10,38 @@ import { type ServerProcess, startServer } from "../../support/server-process.ts
 const HAS_OPENSSL = Bun.which("openssl") !== null;
 if (!HAS_OPENSSL) console.warn("skipped: the commands of docs/security.md: no openssl");
 
+/** Returns the words of each line of the page's examples. */
+function examplesOf(page: string): string[][] {
+  const text = readFileSync(join(import.meta.dir, "../../../docs", page), "utf8");
+  return [...text.matchAll(/^ {4}(\S.*)$/gm)].map(([, line]) => line!.split(" "));
+}
+
 test.skipIf(!HAS_OPENSSL)(
-  "the first three steps of the page on security close a server",
+  "the folder and the user of the page on security close a server",
   async () => {
-    const page = readFileSync(join(import.meta.dir, "../../../docs/security.md"), "utf8");
-    const lines = page.slice(0, page.indexOf("Start it with")).split("\n");
-    const script = lines.filter((line) => line.startsWith("    ")).map((line) => line.slice(4));
+    const [init, setUser] = examplesOf("security.md") as [string[], string[]];
     const cwd = mkdtempSync(join(tmpdir(), "dkv-security-"));
-    const read = (name: string) => readFileSync(join(cwd, "secrets", name), "utf8");
+    const read = (name: string) => readFileSync(join(cwd, "dkv-cluster", name), "utf8");
+    const machine = join(cwd, "dkv-cluster/db1");
+    const tls = examplesOf("tls.md")
+      .slice(0, 5)
+      .flatMap(([name, value]) => [`--${name}`, value!.replace("/etc/dkv", machine)]);
     let server: ServerProcess | undefined;
     try {
-      const shell = Bun.spawnSync(["sh", "-ec", script.join("\n")], { cwd });
+      const shell = Bun.spawnSync([...DKV, ...init.slice(1)], { cwd });
       expect(shell.exitCode, shell.stderr.toString()).toBe(0);
       server = await startServer((port, directory) => [
-        ...[...DKV, join(cwd, "secrets/dkv.conf"), "--dir", directory, "--tls-port", `${port}`],
+        ...[...DKV, join(machine, "secrets.conf"), ...tls],
+        ...["--dir", directory, "--tls-port", `${port}`],
       ]);
-      const identity = { ca: read("ca.pem"), cert: read("app.pem"), key: read("app.key") };
-      const client = await RawConnection.open(server.port, identity);
-      expect(await askValue(client, "SET", "app:1", "x")).toBe("OK");
-      expect(page).toContain(`(error) ${`${await askValue(client, "GET", "other:1")}`.slice(1)}`);
-      expect(await askValue(client, "AUTH", "admin", read("admin.password").trim())).toBe("OK");
-      expect(await askValue(client, "RESET")).toBe("RESET");
+      const client = await RawConnection.open(server.port, { ca: read("ca.pem") });
       expect(await askValue(client, "GET", "app:1")).toStartWith("-NOAUTH");
+      expect(await askValue(client, "AUTH", read("password").trim())).toBe("OK");
+      expect(await askValue(client, ...setUser)).toBe("OK");
+      expect(await askValue(client, "AUTH", "app", setUser[4]!.slice(1))).toBe("OK");
+      expect(await askValue(client, "SET", "app:1", "x")).toBe("OK");
+      expect(await askValue(client, "GET", "other:1")).toStartWith("-NOPERM");
+      expect(await askValue(client, "INFO", "secrets")).not.toContain("requirepass");
       client.close();
     } finally {
       await server?.stop();
