@@ -8,6 +8,7 @@
 import { statSync } from "node:fs";
 import { readTextFile } from "../base/disk/text-file.ts";
 import { StartupError } from "../base/errors.ts";
+import { secretWarnings } from "../base/secrets.ts";
 import { matchesGlob } from "../base/text/glob.ts";
 import {
   ALL_NAMES,
@@ -42,7 +43,6 @@ import { pathWarnings } from "./paths.ts";
 import { quoteArgument } from "./quoting.ts";
 import { type RenamedCommand, readRenames } from "./renamed-commands.ts";
 import { type Change, replaceFile, rewriteText } from "./rewrite.ts";
-import { secretWarnings } from "./secrets.ts";
 import {
   type Assignment,
   configurationError,

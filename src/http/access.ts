@@ -3,8 +3,8 @@
  * name stands for `default`. While that user needs no password, protected mode refuses requests from other machines.
  */
 
+import { acceptedSecrets } from "../base/secrets.ts";
 import type { Config } from "../config/config.ts";
-import { acceptedSecrets } from "../config/secrets.ts";
 import { isPasswordAccepted, NO_AUTH, WRONG_PASSWORD } from "../execution/access/authentication.ts";
 import { DEFAULT_USER, NO_USER, type User } from "../execution/access/user.ts";
 import { UNCONFIRMED, type Users } from "../execution/access/users.ts";

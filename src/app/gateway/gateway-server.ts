@@ -30,7 +30,7 @@ import { LinkedNodes } from "../../server/gateways/linked-nodes.ts";
 import { PeerForwarding } from "../../server/peers/peer-forwarding.ts";
 import type { PeerLink } from "../../server/peers/peer-link.ts";
 import { Server } from "../../server/server.ts";
-import type { LinkSettings } from "../node/cluster-settings.ts";
+import { followSecrets, type LinkSettings } from "../node/cluster-settings.ts";
 import { MemoryKeeper } from "../node/memory-keeper.ts";
 import {
   type NodeParts,
@@ -194,10 +194,11 @@ export class GatewayServer implements RunningNode {
   }
 
   #openSockets(clusterId: string, { secret, peerTls }: LinkSettings): SocketTransport {
-    const { clock, random, tls, onFatal } = this.#parts;
+    const { clock, config, random, tls, onFatal } = this.#parts;
     return new SocketTransport({
       identity: { clusterId, nodeId: this.#self.id, incarnation: 1 },
       secret,
+      currentSecrets: followSecrets(config, secret),
       allowsNoSecret: true,
       // It never listens.
       address: { host: "", port: 0 },

@@ -32,7 +32,6 @@ import { nodesOf } from "../../cluster/topology.ts";
 import { SocketTransport } from "../../cluster/transport/socket-transport.ts";
 import { WatchedTransport } from "../../cluster/transport/watched-transport.ts";
 import { DKV_VERSION } from "../../commands/shared/version.ts";
-import { acceptedSecrets } from "../../config/secrets.ts";
 import { readConfiguredUsers } from "../../execution/access/configured-users.ts";
 import type { Authority } from "../../execution/node-authority.ts";
 import { Replicaof } from "../../migration/load/replicaof.ts";
@@ -44,7 +43,12 @@ import { PeerForwarding } from "../../server/peers/peer-forwarding.ts";
 import { NodeSentinel } from "../../server/sentinel/node-sentinel.ts";
 import { Server } from "../../server/server.ts";
 import { watchBackup } from "./backup-watch.ts";
-import { announcedSentinelPort, type NodeSettings, preferenceOf } from "./cluster-settings.ts";
+import {
+  announcedSentinelPort,
+  followSecrets,
+  type NodeSettings,
+  preferenceOf,
+} from "./cluster-settings.ts";
 import { FullDiskHandover } from "./full-disk.ts";
 import { MemoryKeeper } from "./memory-keeper.ts";
 import { divideMemory } from "./memory-plan.ts";
@@ -532,16 +536,10 @@ export class ClusterServer implements RunningNode {
   ): TransportPeers {
     const { clock, config, random, tls, onFatal } = this.#parts;
     const logger = this.#log;
-    // It may have come from cluster-secret-file. From now on SIGHUP keeps it current.
-    config.adopt("cluster-secret", Buffer.from(secret).toString());
     const sockets = new SocketTransport({
       identity,
-      get secret() {
-        return Buffer.from(config.get("cluster-secret"));
-      },
-      get secondSecret() {
-        return Buffer.from(acceptedSecrets(config, "cluster-secret")[1] ?? "");
-      },
+      secret,
+      currentSecrets: followSecrets(config, secret),
       allowsNoSecret: true,
       address,
       otherHosts,

@@ -1,6 +1,7 @@
 /** Derives the settings of a cluster's node from its directives, and finds contradictions before anything starts. */
 
 import { StartupError } from "../../base/errors.ts";
+import { acceptedSecrets } from "../../base/secrets.ts";
 import {
   parseZookeeperAddress,
   type ZookeeperAddress,
@@ -219,6 +220,12 @@ function leaseOf(config: Config): Pick<ReplicationOptions, "leaseMs" | "heartbea
 function patienceOf(config: Config): Pick<ReplicationOptions, "suspicionMs" | "lossMs"> {
   const suspicionMs = config.get("cluster-writer-timeout");
   return { suspicionMs, lossMs: Math.max(DEFAULT_REPLICATION_OPTIONS.lossMs, 3 * suspicionMs) };
+}
+
+/** Returns the function that gives the secrets in force. `atStart` may be from cluster-secret-file; SIGHUP keeps it current. */
+export function followSecrets(config: Config, atStart: Uint8Array): () => Buffer[] {
+  config.adopt("cluster-secret", Buffer.from(atStart).toString());
+  return () => acceptedSecrets(config, "cluster-secret").map((secret) => Buffer.from(secret));
 }
 
 /** Throws StartupError. */

@@ -6,8 +6,8 @@
 import { readTextFile } from "../../base/disk/text-file.ts";
 import { StartupError } from "../../base/errors.ts";
 import type { Logger } from "../../base/logger.ts";
+import { FIRST_SECRETS, SECRET_NAMES, type SecretName } from "../../base/secrets.ts";
 import { Config, type ConfigSources, comesFromPipe, isPipe } from "../../config/config.ts";
-import { FIRST_SECRETS, SECRET_NAMES, type SecretName } from "../../config/secrets.ts";
 import { DEFAULT_USER } from "../../execution/access/user.ts";
 import { passwordRule } from "../../execution/access/user-lines.ts";
 import type { Users } from "../../execution/access/users.ts";

@@ -60,8 +60,8 @@ export interface SocketTransportOptions {
   readonly identity: LinkIdentity;
   /** Empty is refused unless `allowsNoSecret`, without TLS: then whoever reaches the port is a member. */
   readonly secret: Uint8Array;
-  /** Accepted as well. Both are read for each handshake. */
-  readonly secondSecret?: Uint8Array | undefined;
+  /** Returns the secret that takes its place by now, and perhaps a second that is accepted as well. */
+  currentSecrets?(): readonly Uint8Array[];
   readonly allowsNoSecret?: boolean;
   /** To listen on; port 0 lets the system choose. */
   readonly address: Address;
@@ -412,7 +412,8 @@ export class SocketTransport implements Transport, ConnectionHost, DialerHost {
   }
 
   #handshakeOptions(socket: PeerSocket, isTls: boolean): HandshakeOptions {
-    const { identity, secret, secondSecret, random } = this.#options;
+    const { identity, random, currentSecrets } = this.#options;
+    const [secret = this.#options.secret, secondSecret] = currentSecrets?.() ?? [];
     const nonce = random.bytes(NONCE_BYTES);
     const binding = isTls ? () => bindingOf(socket) : undefined;
     const { windowBytes } = this.limits;

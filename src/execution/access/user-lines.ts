@@ -1,8 +1,8 @@
 /** The users as text: the form in which they are stored, and in which files have them. */
 import { toBytes } from "../../base/bytes/byte-text.ts";
 import { CommandError } from "../../base/reply-errors.ts";
+import { acceptedSecrets } from "../../base/secrets.ts";
 import type { ConfigValues } from "../../config/directives.ts";
-import { acceptedSecrets } from "../../config/secrets.ts";
 import { hashOf } from "./rules.ts";
 
 /** The rules of each user (rules.ts), by name. Both have one character per byte. */

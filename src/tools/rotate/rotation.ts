@@ -8,9 +8,10 @@
  *
  * Beside the folder's `password`, `backup.key` or `ca.key`, a file `<name>.also` has the other one until the rotation ends.
  */
+
+import { SECRET_NAMES } from "../../base/secrets.ts";
 import { listText } from "../../base/text/figures.ts";
 import { shellWord } from "../../base/text/typed-words.ts";
-import { SECRET_NAMES } from "../../config/secrets.ts";
 import type { ClusterFolder, FolderEdits, MachineFolder } from "../apply/folder/cluster-folder.ts";
 import { differingPaths, storeFolder } from "../apply/folder/folder-store.ts";
 import { directiveOf, wordsOfLines } from "../apply/folder/settings-text.ts";

@@ -1,8 +1,8 @@
-/** The rotations of the password and of the cluster's secret: lines in the machines' settings (config/secrets.ts). */
+/** The rotations of the password and of the cluster's secret: lines in the machines' settings (base/secrets.ts). */
 import { createHash } from "node:crypto";
 import { basename, join } from "node:path";
 import { decodeText } from "../../base/disk/text-file.ts";
-import { fingerprintOf } from "../../config/secrets.ts";
+import { fingerprintOf } from "../../base/secrets.ts";
 import type { ClusterFolder, FolderEdits, MachineFolder } from "../apply/folder/cluster-folder.ts";
 import { connectionOf } from "../apply/folder/folder-connection.ts";
 import { withDirective } from "../apply/folder/settings-text.ts";

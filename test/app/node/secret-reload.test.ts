@@ -4,8 +4,8 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { toBytes } from "../../../src/base/bytes/byte-text.ts";
+import { fingerprintOf } from "../../../src/base/secrets.ts";
 import { quoteArgument } from "../../../src/config/quoting.ts";
-import { fingerprintOf } from "../../../src/config/secrets.ts";
 import { askAll, type ClusterProcess, DkvCluster, until } from "../../support/dkv-cluster.ts";
 import { askValue, RawConnection } from "../../support/raw-connection.ts";
 

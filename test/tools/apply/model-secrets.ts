@@ -1,6 +1,6 @@
 /** The model's secrets and certificates: what each process accepts, and who could not connect. */
 import { createHash, X509Certificate } from "node:crypto";
-import { fingerprintOf, SECRET_NAMES } from "../../../src/config/secrets.ts";
+import { fingerprintOf, SECRET_NAMES } from "../../../src/base/secrets.ts";
 import {
   loadedBy,
   type ModelFiles,

@@ -1,5 +1,5 @@
 /** INFO secrets: fingerprints of the secrets and certificates that are in force, by which `cluster rotate` follows its rounds. */
-import { fingerprintOf, SECRET_NAMES } from "../../../config/secrets.ts";
+import { fingerprintOf, SECRET_NAMES } from "../../../base/secrets.ts";
 import { DEFAULT_USER } from "../../../execution/access/user.ts";
 import type { Client } from "../../../execution/client.ts";
 import type { ServerContext } from "../../../execution/handler.ts";

@@ -9,24 +9,27 @@
  * Nodes that are at most one round apart accept each other's first secret.
  */
 import { createHmac } from "node:crypto";
-import type { ConfigValues } from "./directives.ts";
 
 export const FIRST_SECRETS = ["requirepass", "sentinel-password", "cluster-secret"] as const;
 type FirstSecret = (typeof FIRST_SECRETS)[number];
 export const SECRET_NAMES = FIRST_SECRETS.flatMap((name) => [name, `${name}-also` as const]);
 export type SecretName = (typeof SECRET_NAMES)[number];
 
+interface SecretSettings {
+  get(name: SecretName | "cluster-secret-file"): string;
+}
+
 const FINGERPRINT_DIGITS = 8;
 
 /** Returns the first secret, and then the second if there is one. Empty: no secret is asked for. */
-export function acceptedSecrets(config: ConfigValues, name: FirstSecret): string[] {
+export function acceptedSecrets(config: SecretSettings, name: FirstSecret): string[] {
   const first = config.get(name);
   const second = config.get(`${name}-also`);
   if (first === "") return [];
   return second === "" || second === first ? [first] : [first, second];
 }
 
-export function secretWarnings(config: ConfigValues): string[] {
+export function secretWarnings(config: SecretSettings): string[] {
   const isMissing = (name: FirstSecret) =>
     config.get(name) === "" && (name !== "cluster-secret" || config.get(`${name}-file`) === "");
   return FIRST_SECRETS.filter((name) => isMissing(name) && config.get(`${name}-also`) !== "").map(
