@@ -100,6 +100,25 @@ export interface RoutingView {
   readonly creditEnd: number;
   /** For a peer: deferring begins with a command that would have to wait. */
   readonly defersWaits: boolean;
+  /** Set for a peer. */
+  readonly receipts: PeerReceipts | undefined;
+}
+
+/** Logs the replies of another node's commands, so that it can ask for them (server/peers/session-receipts.ts). */
+export interface PeerReceipts {
+  /** Returns true if the current command must not run, or not continue. Called before each of its runs. */
+  isFenced(): boolean;
+  /** Fences the commands that have arrived. Called when earlier replies are withdrawn. */
+  refuseRest(): void;
+  /** Whether the current command is a write that has to come again after the earlier replies have left. */
+  readonly mustDefer: boolean;
+  /** Called right before the command's unit ends. Its reply begins at `start`. Throws as a write does. */
+  log(start: number): void;
+  /** As log(), for a held unit, which may still be taken back. */
+  logHeld(reply: readonly Buffer[]): void;
+  onTakenBack(): void;
+  /** Called once for each request, after its reply, which begins at `start`. */
+  onAnswered(start: number): void;
 }
 
 export interface PeerWaitView {

@@ -201,6 +201,17 @@ export class HeldUnit implements UnitSlices {
     return true;
   }
 
+  /** Logs the reply for the node that has forwarded the command. REQUIRES: the command is complete, and its last slice has ended. */
+  logReceipt(): void {
+    const receipts = this.#client.routing?.receipts;
+    if (receipts === undefined) return;
+    const parts = this.#reply.map((part) =>
+      Buffer.isBuffer(part) ? part : part.bytes.subarray(part.start, part.end),
+    );
+    this.within(() => receipts.logHeld(parts));
+    this.leave();
+  }
+
   /** Appends the reply, ends the unit and releases the store. The batch's replies then wait for what the unit has seen. */
   end(): void {
     const { reply, work } = this.#client;
@@ -232,6 +243,7 @@ export class HeldUnit implements UnitSlices {
     this.paused = undefined;
     this.#store.abortUnit(reason);
     this.#isAborted = true;
+    client.routing?.receipts?.onTakenBack();
     client.work.asideBytes = client.work.asideOwnBytes = 0;
     this.#server.broker.takeBack();
     client.reply.truncate(client.work.replyStart);

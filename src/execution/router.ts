@@ -62,6 +62,9 @@ export interface RoutingCounts {
   readonly forwards: number;
   /** Forwarded commands that the other node refused. */
   readonly refusals: number;
+  /** Forwarded writes that got no reply: those whose outcome the writer's log has told, and the others. */
+  readonly settledWrites: number;
+  readonly unknownWrites: number;
   /** Commands whose keys were on several nodes, which have executed them in parts. */
   readonly scatters: number;
   /** Reads for this replica: answered after a confirmation, forwarded for lack of one, and answered without one. */

@@ -1,7 +1,7 @@
 /** The routing state of one connection. It is made when there is something to keep: most connections never miss a slot. */
 
 import { ByteChunks } from "../base/memory/byte-chunks.ts";
-import type { Client, PeerWaitView, RoutingView } from "../execution/client.ts";
+import type { Client, PeerReceipts, PeerWaitView, RoutingView } from "../execution/client.ts";
 import type { ReadMode } from "../execution/router.ts";
 import type { Deferral } from "./backpressure/deferral.ts";
 import { type ConnectionState, Lanes } from "./lane.ts";
@@ -95,6 +95,7 @@ export class ClientRouting implements RoutingView {
   isDeferring = false;
   creditEnd = Number.POSITIVE_INFINITY;
   defersWaits = false;
+  receipts: PeerReceipts | undefined = undefined;
 
   constructor(kind: ConnectionKind = "client") {
     this.kind = kind;

@@ -89,6 +89,8 @@ export interface RouterParts {
   /** Index of the newest frame that reads see. */
   appliedIndex(): number;
   readonly storeDamage: ReplicaReadsParts["storeDamage"];
+  /** The number by which receipts name this process. */
+  readonly sender: number;
   /** Executes units whose slot this node owns: parts of scattered commands, and units that were refused elsewhere. */
   executeHere(units: readonly ForwardUnit[]): void;
 }
@@ -230,6 +232,8 @@ export class ClusterRouter implements Router {
       },
       takesRuns: (to) => node.forwarder.takesRuns?.(to) === true,
       takesChanges: (to) => to.id === node.id || node.forwarder.takesChanges?.(to) === true,
+      carriesReceipts: node.forwarder.carriesReceipts,
+      recall: (to, isRecalled) => node.forwarder.recall?.(to, isRecalled),
       abandon: () => node.forwarder.abandon(),
     };
     this.forwarder = forwarder;
@@ -240,6 +244,7 @@ export class ClusterRouter implements Router {
       writerTimeoutMs: () => config.get("cluster-writer-timeout"),
       topology: node.topology,
       forwarder,
+      sender: parts.sender,
       users: parts.users,
       endsInDoubt: (client) => endsInDoubt(config, node.topology, client),
       onNoWriter: (setId, waitedMs) => this.#windows.refuse(setId, waitedMs),
@@ -268,11 +273,13 @@ export class ClusterRouter implements Router {
   }
 
   get counts(): RoutingCounts {
-    const { sent, refused } = this.forwarding;
+    const { sent, refused, settledWrites, unknownWrites } = this.forwarding;
     return {
       redirects: this.redirects.count,
       forwards: sent,
       refusals: refused,
+      settledWrites,
+      unknownWrites,
       scatters: this.#scatters,
       confirmedReads: this.reads.confirmed.count,
       forwardedReads: this.reads.forwarded,

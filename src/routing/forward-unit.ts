@@ -65,7 +65,17 @@ export interface ForwardUnit extends RequestBytes {
   /** Epoch of the replica set, as the sender knows it. */
   readonly epoch: number;
   /** run: commands of one client in a row. Its reply is all of theirs, of which none is an error; any other outcome holds for each. */
-  readonly kind: "command" | "run" | "transaction" | "watch" | "unwatch" | "poll" | "unwait";
+  readonly kind:
+    | ("command" | "run" | "transaction" | "watch" | "unwatch")
+    | ("poll" | "unwait" | "floor" | "outcomes");
+  /**
+   * The number of its command, or of the first one of a run, among all that the process `sender` has sent; 0 or undefined if the
+   * sender will not ask for its outcome (once/doubts.ts). A numbered unit runs only in its `epoch`.
+   */
+  readonly number?: number;
+  readonly sender?: number;
+  /** The number of the last command of its lane that may write. */
+  readonly lastWriteNumber?: number;
   /** True for a transaction whose client watches keys at the owner. */
   readonly isWatched: boolean;
   /**
@@ -159,6 +169,10 @@ export interface Forwarder {
   takesRuns?(node: TopologyNode): boolean;
   /** Returns true if the units that one client has at the node may differ in the state of their connection (lane.ts). */
   takesChanges?(node: TopologyNode): boolean;
+  /** True if units may be numbered, and the questions about their outcomes be asked. */
+  readonly carriesReceipts?: boolean | undefined;
+  /** Settles such units at the node as if their time were over. */
+  recall?(node: TopologyNode, isRecalled: (unit: ForwardUnit) => boolean): void;
   /** This node stops: it waits for no more replies of other nodes, and forwards nothing any more. */
   abandon(): void;
 }

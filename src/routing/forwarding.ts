@@ -4,6 +4,7 @@
  *
  *     unit ──► lane (client, slot) ──► frame (node, turn) ──► Forwarder ──► settle ─┬─ reply ──► the client
  *                  ▲                                                                ├─ deferred ──► deferral.ts
+ *                  │                                                                ├─ in doubt ──► once/doubts.ts: a reply, or refused
  *                  │                                                                └─ refused
  *                  └── lane settled: refused units again, in order, to the new owner ────┘
  *
@@ -16,8 +17,8 @@
  * Each unit carries the state of its connection, so SELECT, HELLO, AUTH and their like hold up no command. An older owner takes only
  * one state at a time: there the next command waits until the client's lanes have ended.
  *
- * Invariant: a write is sent again, or answered with an error on which clients retry, only if it is certain that no node has
- * appended it. Reads may be repeated. But no unit is sent again if a later write of its lane may have run.
+ * Invariant: a write is sent again, or answered with an error on which clients retry, only if it is certain that no log will
+ * ever commit it. Reads may be repeated. But no unit is sent again if a later write of its lane may have run.
  *
  * No unit goes to a third writer after two were lost under it (lost-owners.ts).
  */
@@ -30,6 +31,7 @@ import type { TopologyNode, TopologySet } from "../cluster/topology.ts";
 import { SYSTEM_USER, type User } from "../execution/access/user.ts";
 import type { Users } from "../execution/access/users.ts";
 import { type CommandSpec, FLAG_FAST } from "../execution/table/command-table.ts";
+import { WITHDRAWN } from "../execution/withdraw-replies.ts";
 import type { Piece } from "../resp/reply-writer.ts";
 import { encodeWords } from "../resp/request-encoder.ts";
 import { Deferral, type DeferralParts } from "./backpressure/deferral.ts";
@@ -43,6 +45,7 @@ import {
   lengthOfRequests,
   REFUSED,
   replyOutcome,
+  UNKNOWN,
   type UnitUser,
 } from "./forward-unit.ts";
 import {
@@ -55,13 +58,20 @@ import {
   type UnitListener,
 } from "./lane.ts";
 import { isSameOwner, LOST_READ_REPLY, LOST_WRITE_REPLY, LostOwners } from "./lost-owners.ts";
+import { Doubts } from "./once/doubts.ts";
 import type { RemoteWatch } from "./remote-watch.ts";
-import { isInDoubt, UNKNOWN_REPLY } from "./write-in-doubt.ts";
+import { isInDoubt, REPLY_LOST, UNKNOWN_REPLY } from "./write-in-doubt.ts";
 
 /** Attempts for a refused unit. The wait for another owner doubles each time; all waits together take 3 s. */
 const ATTEMPTS_MAX = 6;
 const FIRST_WAIT_MS = 50;
 const ALL_WAITS_MS = FIRST_WAIT_MS * (2 ** ATTEMPTS_MAX - 1);
+
+/** A script without a reply for so long was dropped for the time limit of its unit. It would be again. */
+const SCRIPT_MS_MAX = 25_000;
+const SCRIPT_DROPPED = Buffer.from(
+  "-ERR the script has not ended in time at the primary, and nothing was written: shorten it, or send it to the primary itself\r\n",
+);
 
 const UNWATCH = encodeWords("UNWATCH");
 
@@ -89,6 +99,12 @@ function mayHaveRun({ hasScript }: LaneUnit, outcome: ForwardOutcome): boolean {
   // A script may write, and then answer any error.
   if (bytes[0] !== MINUS || hasScript) return true;
   return AFTER_WRITING.test(bytes.toString("latin1", 0, ERROR_HEAD_BYTES));
+}
+
+/** Returns true if the link has lost the reply to a write, or the owner has withdrawn it. */
+function isWithoutReply(outcome: ForwardOutcome): boolean {
+  if (outcome.kind !== "reply") return outcome.kind === "unknown";
+  return outcome.bytes[0] === MINUS && outcome.bytes.equals(WITHDRAWN.write);
 }
 
 /** Returns undefined for a write, and for a read of constant cost. */
@@ -146,6 +162,8 @@ export interface ForwardingParts {
   writerTimeoutMs(): number;
   readonly topology: CurrentTopology;
   readonly forwarder: Forwarder;
+  /** The number by which receipts name this process. */
+  readonly sender: number;
   readonly users: Pick<Users, "named" | "lease">;
   /** Whether a write in doubt ends the client's connection (write-in-doubt.ts). */
   endsInDoubt(client: RoutedClient): boolean;
@@ -170,14 +188,19 @@ export class Forwarding implements UnitListener {
   /** The number of units in the frames that were deferred before. They are not counted again. */
   #deferredCount = 0;
   readonly #deferralParts: DeferralParts;
+  readonly #doubts: Doubts | undefined;
   #isSendPlanned = false;
   #isStopped = false;
   /** The number of units sent, and of those refused. */
   sent = 0;
   refused = 0;
+  /** See RoutingCounts. */
+  settledWrites = 0;
+  unknownWrites = 0;
 
   constructor(parts: ForwardingParts) {
     this.#parts = parts;
+    this.#doubts = parts.forwarder.carriesReceipts === true ? new Doubts(parts) : undefined;
     this.#deferralParts = {
       clock: parts.clock,
       send: (units) => this.#sendDeferred(units),
@@ -227,8 +250,8 @@ export class Forwarding implements UnitListener {
     const lostOwners = lostOwnersOf(spec);
     // Messages and invalidations find their place among the replies by the number of holes.
     const countsHoles = client.tracker !== undefined || client.subscriber !== undefined;
-    const mayJoin =
-      lostOwners === undefined && !spec.isScript && !countsHoles && !client.work.hasLostWriter;
+    const isPlain = lostOwners === undefined && !spec.isScript && !spec.actsBeyondUnit;
+    const mayJoin = isPlain && !countsHoles && !client.work.hasLostWriter;
     if (mayJoin && this.#join(lane, spec, set)) return;
     const unit = this.#freeUnits.take() ?? new LaneUnit(this);
     unit.beginCommand(lane, spec, lostOwners);
@@ -246,7 +269,7 @@ export class Forwarding implements UnitListener {
     if (bytes === 0) return false;
     lane.bytes += bytes;
     clientOf(lane).routing!.forwardedBytes += bytes;
-    noteQuorum(unit);
+    noteWrite(unit);
     this.sent++;
     return true;
   }
@@ -288,6 +311,7 @@ export class Forwarding implements UnitListener {
   /** Gives up all replies that are still to come. */
   stop(): void {
     this.#isStopped = true;
+    this.#doubts?.stop();
     this.#parts.forwarder.abandon();
   }
 
@@ -362,7 +386,8 @@ export class Forwarding implements UnitListener {
     unit.lane.open++;
     unit.isSettled = false;
     unit.set = set;
-    noteQuorum(unit);
+    unit.number = 0;
+    noteWrite(unit);
     const node = set?.writer;
     unit.address = node !== undefined && knowsClients(node) ? unit.lane.client.address : undefined;
     if (node !== undefined) this.#address(node, unit);
@@ -405,7 +430,10 @@ export class Forwarding implements UnitListener {
     for (const { units } of frames) this.sent += units.length;
     this.sent -= this.#deferredCount;
     this.#deferredCount = 0;
-    for (const { node, units } of frames) this.#parts.forwarder.forward(node, units);
+    for (const { node, units } of frames) {
+      this.#doubts?.number(units, this.#turnMs);
+      this.#parts.forwarder.forward(node, units);
+    }
   };
 
   /** Hot. */
@@ -426,9 +454,17 @@ export class Forwarding implements UnitListener {
   }
 
   onSettled(unit: LaneUnit, outcome: ForwardOutcome): void {
-    const { lane, plan } = unit;
+    const { lane } = unit;
     const isLast = --lane.open === 0;
     lane.turn = CLOSED;
+    unit.isInDoubt = unit.number > 0 && unit.isWrite && isWithoutReply(outcome);
+    if (unit.isInDoubt) lane.addReturned(unit);
+    else this.#take(unit, outcome);
+    if (isLast) this.#onLaneSettled(lane);
+  }
+
+  #take(unit: LaneUnit, outcome: ForwardOutcome): void {
+    const { lane } = unit;
     if (unit.isWrite && mayHaveRun(unit, outcome))
       lane.lastWrite = Math.max(lane.lastWrite, unit.place);
     if (outcome.kind === "reply") {
@@ -442,14 +478,66 @@ export class Forwarding implements UnitListener {
       this.#finish(unit, UNKNOWN_REPLY);
     } else if (this.#isSecondLoss(unit, outcome)) {
       this.#giveUpLost(unit);
-    } else if (plan?.whenRefused !== undefined) {
-      plan.finish(plan.whenRefused());
     } else {
-      if (outcome.kind !== "deferred") this.refused++;
-      lane.hasFailed ||= outcome.kind !== "deferred";
-      lane.addReturned(unit);
+      this.#takeBack(unit, outcome.kind === "deferred");
     }
-    if (isLast) this.#onLaneSettled(lane);
+  }
+
+  /** Takes back a unit that has not run. */
+  #takeBack(unit: LaneUnit, isDeferred: boolean): void {
+    const { lane, plan } = unit;
+    if (plan?.whenRefused !== undefined) {
+      plan.finish(plan.whenRefused());
+      return;
+    }
+    if (!isDeferred) this.refused++;
+    lane.hasFailed ||= !isDeferred;
+    lane.addReturned(unit);
+  }
+
+  /** Asks for all units of the lane that have no reply: the receipt of a write has the replies before it, too. */
+  #inquire(lane: Lane): void {
+    const sinceMs = this.#parts.clock.monotonicMs();
+    const units = lane.takeReturned().sort((a, b) => a.place - b.place);
+    this.#doubts!.add({
+      terms: lane.terms!,
+      numbers: units.map(({ number }) => number).filter((number) => number > 0),
+      settle: (replies, areOthersAbsent) => {
+        for (const unit of units)
+          this.#conclude(unit, replies.get(unit.number), areOthersAbsent, sinceMs);
+        this.#onLaneSettled(lane);
+      },
+    });
+  }
+
+  /** `reply` is that of the unit's receipt. `sinceMs` is when its doubt began. */
+  #conclude(unit: LaneUnit, reply: Buffer | undefined, isAbsent: boolean, sinceMs: number): void {
+    const { isInDoubt: wasInDoubt, isWrite } = unit;
+    unit.isInDoubt = false;
+    unit.number = 0;
+    if (reply !== undefined && (reply.length > 0 || isWrite)) {
+      if (wasInDoubt) this.settledWrites++;
+      this.#take(unit, { kind: "reply", bytes: reply.length > 0 ? reply : REPLY_LOST });
+    } else if (!wasInDoubt) {
+      unit.lane.addReturned(unit);
+    } else if (isAbsent && !unit.actsBeyondUnit) {
+      this.settledWrites++;
+      this.#repeat(unit, sinceMs - unit.sentMs);
+    } else {
+      this.#take(unit, UNKNOWN);
+    }
+  }
+
+  /** Takes back a write that no log has, unless it may be the reason why it has got no reply for `waitedMs`. */
+  #repeat(unit: LaneUnit, waitedMs: number): void {
+    const set = unit.set!;
+    const present = this.#parts.topology.value.sets.find(({ id }) => id === set.id);
+    const isLost = !isSameOwner(set, present);
+    if (isLost) unit.lostOwners ??= new LostOwners();
+    if (isLost && unit.lostOwners!.add(set)) this.#giveUpLost(unit);
+    else if (!isLost && unit.hasScript && waitedMs > SCRIPT_MS_MAX)
+      this.#finish(unit, SCRIPT_DROPPED);
+    else this.#takeBack(unit, false);
   }
 
   #isSecondLoss(unit: LaneUnit, { kind }: ForwardOutcome): boolean {
@@ -471,12 +559,17 @@ export class Forwarding implements UnitListener {
     this.#finish(unit, unit.isWrite ? LOST_WRITE_REPLY : LOST_READ_REPLY);
   }
 
-  #finish({ plan, lane, hole }: LaneUnit, reply: Buffer): void {
+  #finish({ plan, lane, hole, isWrite }: LaneUnit, reply: Buffer): void {
+    if (isWrite && isInDoubt(reply)) this.unknownWrites++;
     if (plan !== undefined) plan.finish(reply);
     else if (!this.endsAt(clientOf(lane), hole!, reply)) lane.client.fill(hole!, reply);
   }
 
   #onLaneSettled(lane: Lane): void {
+    if (lane.returned?.some((unit) => unit.isInDoubt)) {
+      this.#inquire(lane);
+      return;
+    }
     if (lane.returned !== undefined) this.#answerOvertaken(lane);
     if (lane.returned === undefined) this.#endLane(lane);
     else if (lane.hasFailed) this.#sendAgain(lane);
@@ -591,9 +684,10 @@ export class Forwarding implements UnitListener {
   }
 }
 
-/** Notes the write quorum for WAIT: at least that many nodes hold the write once it is answered. */
-const noteQuorum = ({ isWrite, set, lane }: LaneUnit): void => {
+/** Notes a write in its lane, and the write quorum for WAIT: at least that many nodes hold the write once it is answered. */
+const noteWrite = ({ isWrite, set, lane }: LaneUnit): void => {
   if (!isWrite || set === undefined) return;
+  lane.hasWrite = true;
   const routing = clientOf(lane).routing!;
   routing.forwardedQuorum = Math.min(routing.forwardedQuorum, set.writeQuorum);
 };

@@ -15,6 +15,7 @@ import type { Piece } from "../resp/reply-writer.ts";
 import { encodedBytesMax, moveRequest, writeRequest } from "../resp/request-encoder.ts";
 import type { ForwardOutcome, ForwardUnit, UnitUser } from "./forward-unit.ts";
 import type { LostOwners } from "./lost-owners.ts";
+import type { ReceiptTerms } from "./once/floors.ts";
 import type { RemoteWatch } from "./remote-watch.ts";
 
 /** Lane.turn of a lane that no unit may join. */
@@ -33,6 +34,8 @@ export interface ForwardPlan {
   readonly ticket?: number;
   readonly isWrite: boolean;
   readonly hasScript?: boolean;
+  /** See CommandSpec. */
+  readonly actsBeyondUnit?: boolean;
   /** True for a question that stands for another command, which this node has checked. It carries no user. */
   readonly isChecked?: boolean;
   /** Undefined for a write, and for a read of constant cost. */
@@ -112,6 +115,10 @@ export class Lane {
   lastWrite = 0;
   attempts = 0;
   hasScript = false;
+  hasWrite = false;
+  /** The terms under which the lane was last sent with numbers, and the number of its last write then. */
+  terms: ReceiptTerms | undefined = undefined;
+  lastWriteNumber = 0;
   /** Whether a write of the lane has an unknown outcome. */
   isInDoubt = false;
   /** The set that owned the slot when the lane was sent. */
@@ -133,7 +140,7 @@ export class Lane {
     this.turn = turn;
     this.joinable = undefined;
     this.bytes = this.lastWrite = this.attempts = 0;
-    this.isFirstOfTurn = this.hasScript = this.isInDoubt = this.hasFailed = false;
+    this.isFirstOfTurn = this.hasScript = this.isInDoubt = this.hasFailed = this.hasWrite = false;
   }
 
   /** Removes and returns the units that are to be sent again. */
@@ -185,6 +192,11 @@ export class LaneUnit implements ForwardUnit {
   sentMs = 0;
   address: string | undefined = undefined;
   isSettled = true;
+  /** 0 unless the writer can be asked for the outcome. */
+  number = 0;
+  /** Whether it is a write that has got no reply, and waits among the lane's returned units for the writer's answer. */
+  isInDoubt = false;
+  actsBeyondUnit = false;
   /** The number of commands that have joined the first one, where each begins, and a bit for each command that writes. */
   joinedCount = 0;
   #joinedStarts: number[] | undefined = undefined;
@@ -201,6 +213,7 @@ export class LaneUnit implements ForwardUnit {
     this.plan = plan;
     this.isWrite = plan.isWrite;
     this.hasScript = plan.hasScript === true;
+    this.actsBeyondUnit = plan.actsBeyondUnit === true;
     this.lostOwners = plan.lostOwners;
     this.bytes = plan.bytes;
     this.start = this.end = undefined;
@@ -215,6 +228,7 @@ export class LaneUnit implements ForwardUnit {
     this.isWrite = spec.mayWrite;
     this.#writeBits = spec.mayWrite ? 1 : 0;
     this.hasScript = spec.isScript;
+    this.actsBeyondUnit = spec.actsBeyondUnit;
     this.lostOwners = lostOwners;
     if (requests.chunk.length === 0) requests.expect(request.bytes.length);
     this.start = requests.take(encodedBytesMax(request));
@@ -250,6 +264,16 @@ export class LaneUnit implements ForwardUnit {
     return this.place + 31 - Math.clz32(this.#writeBits);
   }
 
+  /** Gives its commands the numbers from `first` on. Returns the next one. */
+  takeNumbers(first: number, terms: ReceiptTerms): number {
+    const { lane, joinedCount } = this;
+    this.number = first;
+    lane.terms = terms;
+    if (this.isWrite)
+      lane.lastWriteNumber = joinedCount === 0 ? first : first + this.lastWritePlace - this.place;
+    return first + joinedCount + 1;
+  }
+
   split(): LaneUnit[] {
     const { lane, joinedCount } = this;
     const bounds = [this.start, ...this.#joinedStarts!.slice(0, joinedCount), this.end];
@@ -262,6 +286,7 @@ export class LaneUnit implements ForwardUnit {
       unit.state = this.state;
       unit.client = this.client;
       unit.place = this.place + at;
+      unit.number = this.number === 0 ? 0 : this.number + at;
       unit.hole = hole;
       unit.#writeBits = (this.#writeBits >>> at) & 1;
       unit.isWrite = unit.#writeBits === 1;
@@ -300,7 +325,15 @@ export class LaneUnit implements ForwardUnit {
   }
 
   get epoch(): number {
-    return this.set?.epoch ?? 0;
+    return this.number === 0 ? (this.set?.epoch ?? 0) : this.lane.terms!.epoch;
+  }
+
+  get sender(): number {
+    return this.lane.terms?.sender ?? 0;
+  }
+
+  get lastWriteNumber(): number {
+    return this.lane.lastWriteNumber;
   }
 
   get slot(): number {

@@ -2,7 +2,7 @@
  * Bounds the way of a request from writer to writer. The request may be the reason why they lose their role, so it is given up at
  * the second loss. One loss is an ordinary failover.
  *
- * A writer counts as lost under a request if it gives no outcome of a costly read, or refuses any request after it has had it for
+ * A writer counts as lost under a request if it gives no outcome of a costly read, if no log has a write that it got, or if it refuses any request after it has had it for
  * cluster-writer-timeout. A quicker refusal comes from a handover or an old topology.
  */
 import type { TopologySet } from "../cluster/topology.ts";

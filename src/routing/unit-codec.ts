@@ -5,20 +5,23 @@
  *        0     8  client    number at the sending node
  *        8     8  epoch     of the replica set, as the sender knows it
  *       16     2  slot      with flag 4: the database
- *       18     1  kind      0 command, 1 transaction, 2 watch, 3 unwatch; 4 poll, 5 unwait (wait-messages.ts); 6 run
+ *       18     1  kind      0 command, 1 transaction, 2 watch, 3 unwatch; 4 poll, 5 unwait (wait-messages.ts); 6 run;
+ *                            7 floor, 8 outcomes (once/outcome-messages.ts)
  *       19     1  flags     1: under WATCH (a transaction), 2: answers in RESP3, 4: of a plain cluster, 8: has a user,
- *                            16: the client uses TLS, 32: names its client, 64: CLIENT NO-TOUCH (both since 0.5.0)
+ *                            16: the client uses TLS, 32: names its client, 64: CLIENT NO-TOUCH (both since 0.5.0),
+ *                            128: is numbered (since 0.13.0, as are the kinds 7 and 8)
  *       20     4  requests  their number, at least one
- *       24        with flag 8: the version of the users (8), the lengths of name and address (4 each), name, address
+ *       24        with flag 128: sender (6), number (6), how many numbers from that on reach the lane's last write (4)
+ *        …        with flag 8: the version of the users (8), the lengths of name and address (4 each), name, address
  *        …        with flag 32: the lengths of the client's address and name (2 each), address, name
  *        …     …  requests, in RESP, as a client would send them
  *
  * All integers are little-endian. The response is the reply to the unit's last request; that of a run has all its replies.
  *
- * The flag 128 is free. It can announce another field between the header and the requests.
- * A node ends the link at a flag that it does not know, so a new one has to wait for a format (base/record/formats.ts).
+ * A node ends the link at a kind or a flag that it does not know, so its version decides which it gets (base/record/formats.ts).
  */
-import { putWord, wordAt } from "../base/bytes/bytes.ts";
+import { putWord, uint48At, wordAt } from "../base/bytes/bytes.ts";
+import { putNumber48 } from "../base/record/receipt.ts";
 import { DATABASE_COUNT_MAX } from "../base/slots/database.ts";
 import { SLOT_COUNT } from "../base/slots/slot.ts";
 import { type ForwardBatch, RUN_REQUESTS_MAX } from "../cluster/transport/forward-codec.ts";
@@ -41,6 +44,8 @@ const KINDS: readonly ForwardUnit["kind"][] = [
   "poll",
   "unwait",
   "run",
+  "floor",
+  "outcomes",
 ];
 const FLAG_WATCHED = 1;
 const FLAG_RESP3 = 2;
@@ -49,8 +54,8 @@ const FLAG_USER = 8;
 const FLAG_TLS = 16;
 const FLAG_CLIENT = 32;
 const FLAG_NO_TOUCH = 64;
-const FLAGS =
-  FLAG_WATCHED | FLAG_RESP3 | FLAG_PLAIN | FLAG_USER | FLAG_TLS | FLAG_CLIENT | FLAG_NO_TOUCH;
+const FLAG_NUMBERED = 128;
+const NUMBERS_BYTES = 16;
 const CLIENT_FIXED_BYTES = 4;
 const USER_FIXED_BYTES = 16;
 const TWO_32 = 2 ** 32;
@@ -64,7 +69,8 @@ export const unitLength = (unit: ForwardUnit, requests: RequestBytes = unit): nu
       : CLIENT_FIXED_BYTES + address.length + (unit.clientName?.length ?? 0);
   const userBytes =
     user === undefined ? 0 : USER_FIXED_BYTES + user.name.length + user.address.length;
-  return UNIT_HEADER_BYTES + userBytes + clientBytes + lengthOfRequests(requests);
+  const numbersBytes = unit.number ? NUMBERS_BYTES : 0;
+  return UNIT_HEADER_BYTES + numbersBytes + userBytes + clientBytes + lengthOfRequests(requests);
 };
 
 const putNumber = (bytes: Buffer, at: number, value: number): void => {
@@ -111,7 +117,7 @@ export const writeUnit = (
   batch: ForwardBatch,
   requests: RequestBytes = unit,
 ): void => {
-  const { database, kind, user, address } = unit;
+  const { database, kind, user, address, number = 0 } = unit;
   const at = batch.extend(unitLength(unit, requests));
   const { buffer } = batch;
   const flags =
@@ -121,6 +127,7 @@ export const writeUnit = (
     (unit.isOnTls === true ? FLAG_TLS : 0) |
     (unit.isNoTouch === true ? FLAG_NO_TOUCH : 0) |
     (address === undefined ? 0 : FLAG_CLIENT) |
+    (number === 0 ? 0 : FLAG_NUMBERED) |
     (database === undefined ? 0 : FLAG_PLAIN);
   const kindNumber = kind === "command" ? 0 : KINDS.indexOf(kind);
   putNumber(buffer, at, unit.client);
@@ -128,6 +135,12 @@ export const writeUnit = (
   putWord(buffer, at + 16, (database ?? unit.slot) | (kindNumber << 16) | (flags << 24));
   putWord(buffer, at + 20, unit.requests);
   let end = at + UNIT_HEADER_BYTES;
+  if (number !== 0) {
+    putNumber48(buffer, end, unit.sender!);
+    putNumber48(buffer, end + 6, number);
+    putWord(buffer, end + 12, Math.max(0, unit.lastWriteNumber! + 1 - number));
+    end += NUMBERS_BYTES;
+  }
   if (user !== undefined) end = putUser(buffer, end, user);
   if (address !== undefined) end = putClient(buffer, end, address, unit.clientName ?? "");
   copyRequests(requests, buffer, end);
@@ -151,6 +164,9 @@ export class UnitHeader {
   isOnTls = false;
   isNoTouch = false;
   requests = 0;
+  sender = 0;
+  number = 0;
+  lastWriteNumber = 0;
   /** The offset of the requests in the bytes that were read. */
   start = 0;
   /** The bytes that were read, if they name the client. The name lies between the address and the requests. */
@@ -181,7 +197,7 @@ export class UnitHeader {
     const kind = KINDS[bytes[start + 18]!];
     const flags = bytes[start + 19]!;
     const isPlain = (flags & FLAG_PLAIN) !== 0;
-    if (kind === undefined || flags > FLAGS) return false;
+    if (kind === undefined) return false;
     if (place >= (isPlain ? DATABASE_COUNT_MAX : SLOT_COUNT)) return false;
     this.client = numberAt(bytes, start);
     this.epoch = numberAt(bytes, start + 8);
@@ -194,6 +210,8 @@ export class UnitHeader {
     this.isNoTouch = (flags & FLAG_NO_TOUCH) !== 0;
     this.requests = wordAt(bytes, start + 20) >>> 0;
     this.start = start + UNIT_HEADER_BYTES;
+    this.number = 0;
+    if ((flags & FLAG_NUMBERED) !== 0 && !this.#readNumbers(bytes, end)) return false;
     if ((flags & FLAG_USER) === 0) this.user = undefined;
     else if (!this.#readUser(bytes, end)) return false;
     this.#named = undefined;
@@ -201,6 +219,17 @@ export class UnitHeader {
     if (Math.max(this.client, this.epoch) > Number.MAX_SAFE_INTEGER) return false;
     if (kind === "run" && this.requests > RUN_REQUESTS_MAX) return false;
     return this.requests > 0 && (!this.isWatched || kind === "transaction");
+  }
+
+  /** Reads the numbers at `start`, and moves that behind them. Returns false if no request follows. */
+  #readNumbers(bytes: Buffer, end: number): boolean {
+    const { start } = this;
+    this.start += NUMBERS_BYTES;
+    if (this.start >= end) return false;
+    this.sender = uint48At(bytes, start);
+    this.number = uint48At(bytes, start + 6);
+    this.lastWriteNumber = this.number + (wordAt(bytes, start + 12) >>> 0) - 1;
+    return this.number > 0;
   }
 
   /** Finds the client's address and name at `start`, and moves that behind them. Returns false if no request follows. */

@@ -11,6 +11,10 @@ import type { RoutedClient } from "./client-routing.ts";
 export const UNKNOWN_REPLY = Buffer.from(
   "-UNKNOWN the command was sent to the slot's owner and its outcome is not known\r\n",
 );
+/** For a write whose receipt lacks the reply. Its beginning is that of a reply which is too large to forward. */
+export const REPLY_LOST = Buffer.from(
+  "-ERR the command has run, but its reply was lost with the primary, and was too long for its log\r\n",
+);
 /** Begins the reply to a scattered write that has partly failed. */
 export const PARTLY_WRITTEN = "-UNKNOWN some of the keys were written, others were not: ";
 const MINUS = 0x2d;

@@ -5,6 +5,7 @@
  *   Listeners → Session per connection → Dispatcher → Store;   Store.committed grows → gated sessions send
  */
 
+import { xxh64 } from "../base/bytes/checksum.ts";
 import { type Clock, sleep, type Timer } from "../base/clock.ts";
 import type { SpillFile } from "../base/disk/spill-file.ts";
 import type { Logger } from "../base/logger.ts";
@@ -56,7 +57,9 @@ import { KeyPreview } from "./key-preview.ts";
 import { LocalClient } from "./local-client.ts";
 import { makeMessaging, startMessaging } from "./messaging.ts";
 import { MigrateLinkPool } from "./migrate-links.ts";
+import { Fences } from "./peers/fences.ts";
 import { NodeVisit, type NodeVisitParts } from "./peers/node-visit.ts";
+import { OutcomeSearch } from "./peers/outcome-search.ts";
 import { PeerLink } from "./peers/peer-link.ts";
 import { ConnectionAdmission } from "./ports/admission.ts";
 import { Listeners, type SessionFactory } from "./ports/listeners.ts";
@@ -123,6 +126,8 @@ export class Server {
   readonly #router: ClusterRouter | undefined;
   readonly #readAnswers: ReadAnswers | undefined;
   readonly #mesh: MessageMesh | undefined;
+  readonly #fences = new Fences(() => this.#context.store.log.epoch);
+  readonly #outcomes: OutcomeSearch;
   /** Executes units that routing sends to this node itself. */
   #loopback: PeerLink | undefined = undefined;
   #nextId = 1;
@@ -197,6 +202,7 @@ export class Server {
     this.#stalled = new StalledClients(options.account);
     this.#eviction = new ClientEviction({ ...options, clients: this.#clients, statistics });
     this.#troubles = new TroubleLog(logger);
+    this.#outcomes = this.#makeOutcomeSearch();
     this.stalls = new StallWatch(this.#context, options.processMemory);
     this.admission = new ConnectionAdmission(this.#context);
     this.#listeners = this.#makeListeners();
@@ -216,6 +222,7 @@ export class Server {
       blockedClients: parts.blockedClients,
       scripts: parts.scripts.cache,
       users: parts.users,
+      sender: senderOf(node.id, this.#options),
       executeHere: (units) => this.#executeHere(units),
       appliedIndex: () => this.#context.store.committed,
       storeDamage: () => {
@@ -224,6 +231,16 @@ export class Server {
         return housekeeping.health.hasLostKeys ? "lost keys" : undefined;
       },
     });
+  }
+
+  #makeOutcomeSearch(): OutcomeSearch {
+    const { clock, onFatal } = this.#options;
+    const servedStore = (): Store | undefined => {
+      const { store } = this.#context;
+      const isServed = this.#authority?.isServing === true && !store.isSuspended;
+      return isServed && store.replica === undefined ? store : undefined;
+    };
+    return new OutcomeSearch({ clock, fences: this.#fences, servedStore, onFatal });
   }
 
   #followPauses(): void {
@@ -439,6 +456,8 @@ export class Server {
     return new PeerLink({
       host: this.#host,
       server: this.#context,
+      fences: this.#fences,
+      outcomes: this.#outcomes,
       nextId: () => this.#nextId++,
     });
   }
@@ -566,6 +585,11 @@ export class Server {
     this.#eviction.check();
     this.#options.spill?.tidy();
   }
+}
+
+/** Returns the number by which receipts name this process. */
+function senderOf(nodeId: string, { runId, clock }: ServerOptions): number {
+  return Number(BigInt.asUintN(48, xxh64(Buffer.from(`${nodeId} ${runId} ${clock.wallMs()}`))));
 }
 
 function makeGauges({

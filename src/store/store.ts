@@ -37,6 +37,7 @@ import { OwnUnits } from "./own-units.ts";
 import type { KeyBatch } from "./records/key-batch.ts";
 import type { KeyUses } from "./records/key-uses.ts";
 import { writePadding } from "./records/padding.ts";
+import { ReceiptWriter } from "./records/receipt-writer.ts";
 import { Records } from "./records/records.ts";
 import { SlotData } from "./slots/slot-data.ts";
 import type { StoreParts } from "./store-parts.ts";
@@ -72,9 +73,13 @@ export type LogView = Readonly<
     Log,
     | "clockMs"
     | "durableIndex"
+    | "epoch"
+    | "epochRuns"
+    | "firstIndex"
     | "format"
     | "newestIndex"
     | "nextSequence"
+    | "openIndex"
     | "readFrames"
     | "unitBytesMax"
     | "writtenBytes"
@@ -108,6 +113,7 @@ export class Store {
   readonly waits: UnitWaits;
   readonly hooks: WriteHooks;
   readonly ownUnits: OwnUnits;
+  readonly receipts: ReceiptWriter;
   /** Slots that move between replica sets. */
   readonly slots: SlotData;
   readonly databases: Databases;
@@ -154,6 +160,7 @@ export class Store {
     this.#records = new Records(parts);
     this.#records.salt = () => this.work.overflowSequence || this.#records.nextSequence;
     this.#records.work = () => this.work;
+    this.receipts = new ReceiptWriter(parts, this.#records);
     this.#values = new Values(this.#records, {
       hookWrites: () => this.hooks.install(),
       runAside: (...work) => this.housekeeping.runAside(...work),

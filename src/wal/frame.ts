@@ -120,6 +120,9 @@ export const sealFrame = (
 
 export const formatOfWord = (word: number): number => Math.max(1, (word & ~ENDS_IMAGES) >>> 0);
 
+export const formatOfFrameAt = (words: Int32Array, start: number): number =>
+  formatOfWord(words[(start + 68) >>> 2]!);
+
 export const endsImagesOfWord = (word: number): boolean => (word & ENDS_IMAGES) !== 0;
 
 /** The frame at `start`: fields as written. Meaningful only after frameLengthAt() said that it is whole. */
@@ -132,7 +135,7 @@ export const readFrame = (arena: ArenaViews, start: number): FrameFields => {
     clockMs: readUint64(words, start + 48),
     firstSequence: readUint64(words, start + 56),
     recordCount: words[(start + 64) >>> 2]! >>> 0,
-    format: formatOfWord(words[(start + 68) >>> 2]!),
+    format: formatOfFrameAt(words, start),
     endsImages: endsImagesOfWord(words[(start + 68) >>> 2]!),
   };
 };

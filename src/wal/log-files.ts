@@ -20,6 +20,8 @@ import type { Segment } from "./segment.ts";
 export interface Retention {
   /** Frames from this index on … */
   readonly from: number;
+  /** … and from this one, for their receipts … */
+  readonly receiptsFrom?: number;
   /** … unless the files that would be deleted otherwise take more than this. */
   readonly bytesMax: number;
   /** … or are more than so many. Each stays open. */
@@ -146,7 +148,8 @@ export class LogFiles {
   #countUnclaimed(kept: KeptLog, deletable: number, deletableBytes: number): number {
     const { retention, roomBytes } = kept;
     if (retention === undefined) return deletable;
-    const from = Math.max(retention.from, kept === this.kept.backup ? 0 : this.#firstUseful);
+    const wanted = Math.min(retention.from, retention.receiptsFrom ?? retention.from);
+    const from = Math.max(wanted, kept === this.kept.backup ? 0 : this.#firstUseful);
     const { filesMax = kept.filesMax } = retention;
     const bytesMax = Math.min(retention.bytesMax, roomBytes);
     const { segments } = this;

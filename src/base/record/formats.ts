@@ -124,6 +124,11 @@ export function knowsGateways(version: string): boolean {
   return compareVersions(version, "0.13.0") >= 0;
 }
 
+/** Returns true if `version` of dkv understands the numbers of forwarded commands, and the questions about their outcome. */
+export function knowsReceipts(version: string): boolean {
+  return compareVersions(version, "0.13.0") >= 0;
+}
+
 const RULE_SINCE_0130 = /(?<= "?)[+-]finalize(\|[^ )]*|(?=[ )]|$))/;
 const RULE_SINCE_0120 = /(?<= "?)[+-](trial(?=[ )]|$)|(trial|ft\.config)\|[^ )]*)/;
 const RULE_SINCE_0110 = /(?<= "?)[+-]scrub(\|[^ )]*|(?=[ )]|$))/;

@@ -12,6 +12,7 @@
 import { wordAt } from "../bytes/bytes.ts";
 import { STORED_SLOT_COUNT } from "../slots/database.ts";
 import { areEntries, PATCH_KEY_BYTES_MAX } from "./patch.ts";
+import { RECEIPT_BYTES_MIN } from "./receipt.ts";
 import {
   alignRecord,
   CHUNK_BYTES,
@@ -66,6 +67,8 @@ export const isWellFormed = (
   if (type === RecordType.TOMBSTONE) return valueBytes === 0;
   if (type === RecordType.CHUNKED)
     return valueBytes === CHUNKED_VALUE_BYTES || valueBytes === MOVED_CHUNKED_VALUE_BYTES;
+  if (type === RecordType.RECEIPT)
+    return flags === 0 && keyBytes === 0 && valueBytes >= RECEIPT_BYTES_MIN;
   return type === RecordType.RANGE_DELETION && keyBytes === 0 && valueBytes === RANGE_VALUE_BYTES;
 };
 

@@ -23,6 +23,7 @@
  * beside CHUNK records, which are its pages: it hides all other versions below its sequence.
  * The value of a RANGE_DELETION is (first slot u16, end slot u16): it hides all lower sequences in [first, end).
  * A PATCH changes records of one key (patch.ts). Its sub-key is the version of their parts, or empty. It is in logs only.
+ * A RECEIPT has the replies of forwarded commands (receipt.ts). It has no key, and is in logs only.
  * SLOT_MOVES is the state of all slots that are on the move (slot-moves-record.ts): key "", sub-key SLOT_MOVES_SUB_KEY,
  * so that logs, tables and checkpoints keep it as they keep everything, and no lookup of a client meets it.
  */
@@ -39,8 +40,13 @@ export const RecordType = {
   PACKED: 7,
   PAGED: 8,
   PATCH: 9,
+  RECEIPT: 10,
 } as const;
 export type RecordType = (typeof RecordType)[keyof typeof RecordType];
+
+/** Returns true if no table has records of the type. */
+export const isOfLogOnly = (type: number): boolean =>
+  type === RecordType.PATCH || type === RecordType.RECEIPT;
 
 export const RecordFlag = {
   /** The header carries an expiry. */

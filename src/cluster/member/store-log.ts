@@ -11,6 +11,7 @@
 import { assert } from "../../base/assert.ts";
 import { type Clock, sleep } from "../../base/clock.ts";
 import { takeCopy } from "../../base/memory/loans.ts";
+import { RECEIPT_FORMAT } from "../../base/record/formats.ts";
 import type { Checkpoint } from "../../store/directory/checkpoint.ts";
 import type { UnreadBase } from "../../store/log/unread-base.ts";
 import { ReplicatedStore, type ReplicatedStoreOptions } from "../../store/replicated-store.ts";
@@ -27,6 +28,8 @@ import type {
 
 /** A copy keeps so many files of log, or its own size if that is more. Each stays open, and a start reads them. */
 const COPY_FILES = 256;
+/** Any member may be the next writer, and be asked for receipts: after a floor of up to 5 s, and a doubt of up to 30 s. */
+const RECEIPTS_KEPT_MS = 40_000;
 const ROOM_LOOK_MS = 100;
 
 export type StoreLogOptions = Omit<ReplicatedStoreOptions, "replicator">;
@@ -41,6 +44,7 @@ export class StoreLog implements ReplicatedLog {
   readonly #replication: StoreLogOptions["replication"];
   /** As of the last retain(): the limit follows maxmemory. */
   #retainBytesMax: number;
+  #receiptsFrom = Number.POSITIVE_INFINITY;
   readonly #onFatal: (error: Error) => void;
   /** True with appendfsync always: members sync frames before they acknowledge them. */
   readonly #isSynced: boolean;
@@ -291,13 +295,24 @@ export class StoreLog implements ReplicatedLog {
 
   retain(first: number): void {
     const { retainBytesMax } = this.#replication;
-    if (first === this.#retainFrom && retainBytesMax === this.#retainBytesMax) return;
+    const receiptsFrom = this.#firstRecentIndex();
+    const isSame = first === this.#retainFrom && receiptsFrom === this.#receiptsFrom;
+    if (isSame && retainBytesMax === this.#retainBytesMax) return;
+    this.#receiptsFrom = receiptsFrom;
     this.#retainBytesMax = retainBytesMax;
     this.#retainFrom = first;
     // With other policies members do not sync, or it is not known whether they have. Frames may call only synced data
     // durable.
     if (this.#isSynced) this.#replicated.log.durableEverywhere = first - 1;
     this.#retain();
+  }
+
+  /** Returns the first frame of the files whose receipts a forwarder may still ask for; infinite if the log has no receipts. */
+  #firstRecentIndex(): number {
+    const { clockMs, format, segments } = this.#replicated.log;
+    if (format < RECEIPT_FORMAT) return Number.POSITIVE_INFINITY;
+    const sinceMs = Math.max(this.#clock.wallMs(), clockMs) - RECEIPTS_KEPT_MS;
+    return segments.findLast(({ start }) => start.clockMs <= sinceMs)?.firstIndex ?? 0;
   }
 
   /** Keeps frames from `first` on, within the budget, since slots move to another replica set. Infinity ends it. */
@@ -323,7 +338,7 @@ export class StoreLog implements ReplicatedLog {
 
   #retain(): void {
     const from = Math.min(this.#retainFrom, this.#heldFrom);
-    this.#keep("nodes", { from, bytesMax: this.#retainBytesMax });
+    this.#keep("nodes", { from, receiptsFrom: this.#receiptsFrom, bytesMax: this.#retainBytesMax });
   }
 
   #keep(keeper: LogKeeper, retention: Retention | undefined): void {

@@ -11,7 +11,7 @@
  *               ended or its time did, or the owner says so. It may be sent again.
  *   unwatched   the same, because what its client watches is not watched there any more
  *   deferred    the same, because the owner wants it later
- *   unknown     it may have run or may run yet: the link ended, or the time did. Never sent again by anybody.
+ *   unknown     it may have run or may run yet: the link ended, or the time did. Only the owner's log can tell.
  *
  * While the link's queue is full, or many requests are under way, messages wait here, in order.
  *
@@ -197,6 +197,18 @@ export class TransportForwarder<T> {
     return lane?.link === link && lane.pending + lane.waiting.length > 0;
   }
 
+  /** Ends the time of the node's messages that have only such requests open, unless some pass in pieces. */
+  recall(node: string, isRecalled: (request: T) => boolean): void {
+    const lane = this.#lanes.get(node);
+    if (lane === undefined) return;
+    for (const sent of [...lane.sent.values(), ...lane.waiting]) {
+      const areAll = sent.requests.every((request) => request === undefined || isRecalled(request));
+      if (areAll && !sent.transfers?.size) sent.deadlineMs = Number.NEGATIVE_INFINITY;
+    }
+    this.#timer?.cancel();
+    this.#expire();
+  }
+
   /** Nobody waits for outcomes any more: all are as if their time were over. */
   abandon(): void {
     for (const lane of this.#lanes.values()) this.#end(lane, (sent) => sent.message > 0);
@@ -361,8 +373,10 @@ export class TransportForwarder<T> {
         lane.pending -= sent.open;
         this.#settleAll(sent, KIND_UNKNOWN);
       }
-      while (lane.waiting.length > 0 && lane.waiting[0]!.deadlineMs <= nowMs)
-        this.#settleAll(lane.waiting.shift()!, KIND_NOT_RUN);
+      for (const sent of lane.waiting.filter(({ deadlineMs }) => deadlineMs <= nowMs)) {
+        const at = lane.waiting.indexOf(sent);
+        if (at >= 0) this.#settleAll(lane.waiting.splice(at, 1)[0]!, KIND_NOT_RUN);
+      }
       if (lane.waiting.length > 0) nextMs = Math.min(nextMs, lane.waiting[0]!.deadlineMs);
       this.#sendWaiting(lane);
     }

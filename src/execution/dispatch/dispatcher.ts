@@ -28,6 +28,7 @@ import {
 import { NO_AUTH } from "../access/authentication.ts";
 import { refusalOfRights } from "../access/denials.ts";
 import { NO_USER, SYSTEM_USER } from "../access/user.ts";
+import type { PeerReceipts } from "../client.ts";
 import { ElementsMissing } from "../clients/elements-missing.ts";
 import { feedMonitors } from "../clients/monitor.ts";
 import { followWrites, unwatchAll } from "../clients/watched-keys.ts";
@@ -60,7 +61,7 @@ import {
   lookup,
   lookupSubcommand,
 } from "../table/command-table.ts";
-import type { Effect } from "../withdraw-replies.ts";
+import { type Effect, WITHDRAWN_FROM_PEER } from "../withdraw-replies.ts";
 import { isCrossProtocol, unknownCommand, unknownSubcommand } from "./error-text.ts";
 import { brakeFor } from "./slot-brakes.ts";
 import { loadUpcoming } from "./upcoming-keys.ts";
@@ -131,7 +132,10 @@ export class Dispatcher {
    */
   execute(client: RunningClient): Promise<void> | undefined {
     try {
-      return this.#execute(client);
+      const receipts = client.routing?.receipts;
+      return receipts === undefined
+        ? this.#execute(client)
+        : this.#executeForPeer(client, receipts);
     } catch (error) {
       // The reply may be missing or half written, and the command may have run.
       this.#store.boundary.contain(error, { work: client.lastCommand?.name ?? "request" });
@@ -139,6 +143,25 @@ export class Dispatcher {
       client.kill();
       return undefined;
     }
+  }
+
+  #executeForPeer(client: RunningClient, receipts: PeerReceipts): Promise<void> | undefined {
+    const start = client.reply.length;
+    if (receipts.mustDefer) client.routing!.isDeferring = true;
+    const wait = receipts.isFenced() ? this.#refuseFenced(client) : this.#execute(client);
+    if (wait === undefined) receipts.onAnswered(start);
+    return wait;
+  }
+
+  /** Refuses another node's request, whatever it has waited for. Its watches stay: that node takes them for whole. */
+  #refuseFenced(client: RunningClient): undefined {
+    this.effect = "none";
+    this.#server.scripts.longOf(client)?.takeBack();
+    this.#server.clients.forgetPaused(client);
+    client.transaction = undefined;
+    client.heldSinceMs = 0;
+    client.work.abandon();
+    client.reply.raw(WITHDRAWN_FROM_PEER.read);
   }
 
   #execute(client: RunningClient): Promise<void> | undefined {
@@ -176,8 +199,10 @@ export class Dispatcher {
 
   /** Answers a request whose arguments were skipped. */
   refuseSkipped(client: RunningClient, error: string): void {
+    const start = client.reply.length;
     this.effect = "none";
     this.#refuse(client, error);
+    client.routing?.receipts?.onAnswered(start);
   }
 
   #runAtReplica(
@@ -639,6 +664,9 @@ export class Dispatcher {
       store.beginUnit(client.work, client.lastCommand!.has(FLAG_WRITE));
       try {
         this.#executor.call(client, handler, start);
+        // The reply of a command that goes on to wait is replaced.
+        if (client.routing !== undefined && client.missingAfterWrite === undefined)
+          client.routing.receipts?.log(start);
         store.endUnit();
         break;
       } catch (error) {

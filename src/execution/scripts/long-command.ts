@@ -152,6 +152,7 @@ export class LongCommand implements LongWork {
         else await this.#runCommand(unit, this.#spec, this.client.request);
         unit.within(() => store.held.checkDisk());
         unit.leave();
+        unit.logReceipt();
         this.#outcome = { error: undefined };
         return;
       } catch (thrown) {

@@ -130,6 +130,8 @@ export class CommandSpec {
   readonly overwritesKeys: boolean;
   /** Whether it sends a message to a channel. */
   readonly isPublishing: boolean;
+  /** It is not repeated if it was forwarded and its outcome is in doubt. */
+  readonly actsBeyondUnit: boolean;
   /** Which arguments are channels, or patterns of channels, that the user needs a right for. */
   readonly channelUse: own.ChannelUse | undefined;
   /** False for the commands of later releases of Redis, and for those of dkv. */
@@ -202,6 +204,7 @@ export class CommandSpec {
     this.mayWrite = this.has(FLAG_WRITE) || own.isWritingScript(name) || own.controlsFeeds(name);
     this.onlyDeletes = own.onlyDeletes(name);
     this.actsOnNode = own.actsOnNode(name, this.has(FLAG_ADMIN));
+    this.actsBeyondUnit = own.actsBeyondUnit(name, this.has(FLAG_ADMIN));
     this.keepsArguments = this.has(FLAG_BLOCKING) || own.keepsArguments(name);
     this.isScript = this.hasKeys && this.aclCategories.includes("scripting");
     this.isUnqueued = own.isUnqueued(name);

@@ -155,6 +155,9 @@ export const showsSystemTime = among("expiretime pexpiretime hexpiretime hpexpir
 export const namesScriptBySha = among("evalsha evalsha_ro");
 
 // The cluster.
+/** These do more than their unit, so a log without their receipt does not show that they have done nothing. */
+export const actsBeyondUnit = (name: string, isAdmin: boolean): boolean =>
+  isAdmin || name === "migrate";
 /** How the replies of a command's parts become one: their values in the order of the keys, their sum, OK, or 1. */
 export type Gathering = "values" | "sum" | "ok" | "one";
 

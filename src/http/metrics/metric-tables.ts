@@ -236,6 +236,8 @@ export const DKV_COUNTERS: readonly FieldMetric[] = table(`
   cluster_redirects                dkv_cluster_redirects_total
   cluster_forwards                 dkv_cluster_forwards_total
   cluster_forwards_refused         dkv_cluster_forwards_refused_total
+  cluster_forwards_settled         dkv_cluster_forwards_settled_total
+  cluster_forwards_unknown         dkv_cluster_forwards_unknown_total
   replica_reads_confirmed          dkv_replica_reads_confirmed_total
   replica_reads_forwarded          dkv_replica_reads_forwarded_total
   replica_reads_stale              dkv_replica_reads_stale_total

@@ -6,7 +6,7 @@
 import { BitSet } from "../../base/memory/bit-set.ts";
 import { releasePages } from "../../base/memory/memory-pages.ts";
 import { lookAtPassing } from "../../base/memory/passing-buffer.ts";
-import { hashAt, RecordType, slotAt, typeAt } from "../../base/record/record.ts";
+import { hashAt, isOfLogOnly, slotAt, typeAt } from "../../base/record/record.ts";
 import { STORED_SLOT_COUNT } from "../../base/slots/database.ts";
 import { SLOT_COUNT } from "../../base/slots/slot.ts";
 import { deadSetBytes, OFFSET_COUNT_UNKNOWN } from "./flush-source.ts";
@@ -117,6 +117,7 @@ export class MemorySegment {
   deadShared = new SharedArrayBuffer(0);
   dead = new Uint8Array(this.deadShared);
   deadCount = 0;
+  /** Its patches and receipts. */
   patchCount = 0;
   /** The arenas of its dirty images (images.ts), and their bytes up to the end of the last image. */
   readonly images: Region[] = [];
@@ -255,7 +256,7 @@ export class MemorySegment {
         lookedOffset = offset;
         lookAtPassing();
       }
-      if (typeAt(words, offset) === RecordType.PATCH) this.patchCount--;
+      if (isOfLogOnly(typeAt(words, offset))) this.patchCount--;
       const next = this.next[ordinal]!;
       if (next === NOT_CHAINED) continue;
       const hash = hashAt(words, offset);

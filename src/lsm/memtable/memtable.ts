@@ -306,7 +306,7 @@ export class Memtable implements ImageIndex {
     return this.#replacements.put(query, indexHash, position, this.#active!.group);
   }
 
-  /** Counts the PATCH record at `offset` of the active segment. If it `isFirst` there to change its key's own record, scans meet it. */
+  /** Counts the PATCH or RECEIPT record at `offset` of the active segment. If it `isFirst` there to change its key's own record, scans meet it. */
   insertPatch(offset: number, isFirst: boolean): void {
     const active = this.#active!;
     this.insertUnindexed(offset);

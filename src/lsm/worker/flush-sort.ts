@@ -22,6 +22,7 @@ import {
   expiryAt,
   flagsAt,
   hashAt,
+  isOfLogOnly,
   keyBytesAt,
   keyStartAt,
   RecordType,
@@ -64,7 +65,7 @@ const ARENAS_MAX = 1 << 16;
 const STEP_RECORDS = 1 << 19;
 
 export class SortedSources {
-  /** Records in order, without RANGE_DELETION and PATCH records. */
+  /** Records in order, without RANGE_DELETION, PATCH and RECEIPT records. */
   count = 0;
   /** The RANGE_DELETION records that no newer one covers, ascending by sequence. */
   readonly rangeDeletions: RangeDeletion[] = [];
@@ -150,7 +151,7 @@ export class SortedSources {
       if (type === RecordType.RANGE_DELETION) {
         const older = readRangeDeletion(words, offset, source.firstSequence + ordinal);
         if (!deletions.some((newer) => covers(newer, older))) deletions.push(older);
-      } else if (type !== RecordType.PATCH) this.#add(rank, arena, words, entry);
+      } else if (!isOfLogOnly(type)) this.#add(rank, arena, words, entry);
     }
     this.#rank = rank;
   }

@@ -94,6 +94,7 @@ export interface PeerForwardingOptions {
 }
 
 export class PeerForwarding implements Forwarder {
+  readonly carriesReceipts = true;
   readonly meshPort: MeshPort;
   readonly userLinks = new UserLinks();
   readonly #forwarder: TransportForwarder<ForwardUnit>;
@@ -218,6 +219,10 @@ export class PeerForwarding implements Forwarder {
 
   takesChanges(node: TopologyNode): boolean {
     return this.#forwarder.takesChanges(node.id);
+  }
+
+  recall(node: TopologyNode, isRecalled: (unit: ForwardUnit) => boolean): void {
+    this.#forwarder.recall(node.id, isRecalled);
   }
 
   abandon(): void {

@@ -26,9 +26,12 @@ import {
   REFUSED,
   UNWATCHED,
 } from "../../routing/forward-unit.ts";
+import { decodeQuestion, encodeAnswer, encodeFloor } from "../../routing/once/outcome-messages.ts";
 import { isTicket } from "../../routing/wait-messages.ts";
 import type { Session } from "../session/session.ts";
 import type { SessionHost } from "../session/session-state.ts";
+import type { Fences } from "./fences.ts";
+import type { OutcomeSearch } from "./outcome-search.ts";
 import { PeerSession } from "./peer-session.ts";
 import { PeerWaits } from "./peer-waits.ts";
 
@@ -57,6 +60,8 @@ interface PeerWatch {
 export interface PeerLinkParts {
   readonly host: SessionHost;
   readonly server: ServerContext;
+  readonly fences: Fences;
+  readonly outcomes: OutcomeSearch;
   nextId(): number;
 }
 
@@ -124,6 +129,25 @@ export class PeerLink {
     for (const peer of this.#reserved.splice(0)) this.#release(peer);
   }
 
+  get fences(): Fences {
+    return this.#parts.fences;
+  }
+
+  /** Answers a question of routing/once/outcome-messages.ts. */
+  #answer(unit: ForwardUnit): void {
+    const { outcomes } = this.#parts;
+    const reply = (bytes: Buffer | undefined) =>
+      unit.settle(bytes === undefined ? REFUSED : { kind: "reply", bytes });
+    if (unit.kind === "floor") {
+      const { floor } = outcomes;
+      reply(floor && encodeFloor(floor));
+      return;
+    }
+    const question = decodeQuestion(unit.bytes[0]!.subarray(unit.start, unit.end));
+    if (question === undefined) reply(undefined);
+    else outcomes.ask(question, (answer) => reply(answer && encodeAnswer(answer)));
+  }
+
   /** Returns false if the unit has been settled instead. */
   #add(peer: PeerSession, unit: ForwardUnit, isCrowded: boolean, nowMs: number): boolean {
     if (isCrowded && peer.wouldHoldUp(unit)) {
@@ -137,14 +161,14 @@ export class PeerLink {
     return true;
   }
 
-  /** A session that has turned a unit away stays its client's until the message ends: later units must be turned away, too. */
+  /** A session that has turned a unit away stays its client's until the message ends: later units must be turned away, too. So does one that keeps replies for a receipt. */
   #run(peer: PeerSession, isCrowded: boolean): void {
     const wasReserved = peer.isReserved;
     this.#lastTaken = undefined;
     peer.isReserved = true;
     peer.run(this.#input, isCrowded);
     if (wasReserved) return;
-    if (peer.hasTurnedAway) this.#reserved.push(peer);
+    if (peer.isNeeded) this.#reserved.push(peer);
     else this.#release(peer);
   }
 
@@ -210,13 +234,20 @@ export class PeerLink {
     };
   }
 
+  /** Returns true if the unit has no command, and needs no session. */
+  #takeMessage(unit: ForwardUnit): boolean {
+    const { kind } = unit;
+    if (kind === "poll" || kind === "unwait") {
+      this.#noteGone(unit);
+      this.#waits[kind](unit);
+    } else if (kind === "floor" || kind === "outcomes") this.#answer(unit);
+    else return false;
+    return true;
+  }
+
   /** Returns the session that executes a unit, or undefined if the unit has been settled without one. */
   #admit(unit: ForwardUnit): PeerSession | undefined {
-    if (unit.kind === "poll" || unit.kind === "unwait") {
-      this.#noteGone(unit);
-      this.#waits[unit.kind](unit);
-      return undefined;
-    }
+    if (this.#takeMessage(unit)) return undefined;
     const watch = this.#watching.size === 0 ? undefined : this.#watching.get(unit.client);
     if (watch?.peer?.isEnded === true) watch.peer = undefined;
     if (unit.kind === "unwatch") {

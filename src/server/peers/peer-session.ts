@@ -35,7 +35,9 @@ import {
 import { Session } from "../session/session.ts";
 import { SCARCE_READ_BYTES } from "../session/session-memory.ts";
 import type { SessionHost } from "../session/session-state.ts";
+import type { Fences } from "./fences.ts";
 import { type PeerReplies, PeerSocket, type ReplyLink } from "./peer-socket.ts";
+import { SessionReceipts } from "./session-receipts.ts";
 
 /** Settled units are removed from the queue in groups of this size, unless it has run empty before. */
 const TRIM_UNITS = 1024;
@@ -66,6 +68,7 @@ export class PeerSession implements PeerReplies {
   readonly #routing = new ClientRouting("peer");
   readonly #onIdle: (peer: PeerSession) => void;
   readonly #socket: PeerSocket;
+  readonly #receipts: SessionReceipts;
   readonly #creditBytesMax: number;
   #creditBytes = 0;
   /** The cut request that is arriving. */
@@ -115,7 +118,7 @@ export class PeerSession implements PeerReplies {
   constructor(
     id: number,
     host: SessionHost,
-    link: ReplyLink & { readonly creditBytes: number },
+    link: ReplyLink & { readonly creditBytes: number; readonly fences: Fences },
     onIdle: (peer: PeerSession) => void,
   ) {
     this.#creditBytesMax = link.creditBytes;
@@ -123,6 +126,8 @@ export class PeerSession implements PeerReplies {
     this.#onIdle = onIdle;
     this.session = new Session(id, this.#socket, host, NO_USER);
     this.#ownAddress = this.session.address;
+    this.#receipts = new SessionReceipts(this.session, link.fences);
+    this.#routing.receipts = this.#receipts;
     this.session.routing = this.#routing;
     this.session.work.kind = "peer";
     this.session.work.isAway = () => this.#socket.isAwaitingSender;
@@ -130,6 +135,11 @@ export class PeerSession implements PeerReplies {
 
   get isIdle(): boolean {
     return this.#head === this.#tail;
+  }
+
+  /** Whether the client's further units of the current message have to run in this session. */
+  get isNeeded(): boolean {
+    return this.hasTurnedAway || this.#receipts.keepsReplies;
   }
 
   /** When the oldest unit that is not settled arrived; infinite without one. */
@@ -161,6 +171,7 @@ export class PeerSession implements PeerReplies {
       this.#mayDefer = unit.mayDefer === true;
       this.#routing.isDeferring = this.hasTurnedAway = false;
       this.#replyBytes = 0;
+      this.#receipts.reset();
       const isScarce = unit.pieces?.isSenderScarce === true;
       this.#creditBytes = isScarce
         ? Math.min(SCARCE_CREDIT_BYTES, this.#creditBytesMax)
@@ -170,6 +181,7 @@ export class PeerSession implements PeerReplies {
     // The credit begins with the first unit that may be deferred, which may follow a WATCH.
     if (unit.mayDefer === true && this.#routing.creditEnd === Number.POSITIVE_INFINITY)
       this.#routing.creditEnd = this.session.outbox.position + this.#creditBytes;
+    this.#receipts.add(unit);
     this.#hasTransacted ||= unit.kind === "transaction";
     this.#arrivedMs[this.#tail] = arrivedMs;
     this.#units[this.#tail++] = unit;
@@ -223,6 +235,7 @@ export class PeerSession implements PeerReplies {
   /** Prepares the session for another client: resets the settings that a transaction's commands may have changed. */
   renew(): void {
     this.isClientGone = this.isWaitOver = false;
+    this.#receipts.reset();
     if (!this.#hasTransacted) return;
     this.#hasTransacted = false;
     forgetSettings(this.session.context.server, this.session);

@@ -179,6 +179,7 @@ export class Session extends SessionCore {
   withdraw(): void {
     assert(this.state !== "running", "replies withdrawn from a session that runs");
     const isPeer = this.routing?.isPeer === true;
+    this.routing?.receipts?.refuseRest();
     if (!this.#endsInDoubt)
       this.outbox.withdraw(isPeer ? WITHDRAWN_FROM_PEER : WITHDRAWN, this.host);
     else if (this.outbox.endAtGate(this.host)) this.isClosing = true;
@@ -243,6 +244,7 @@ export class Session extends SessionCore {
     const start = this.reply.length;
     write(this.reply);
     if (this.replyMode.isSilent) this.dropReply(start);
+    this.routing?.receipts?.onAnswered(start);
     this.outbox.mark("none");
     this.endParked(0, 0);
   }

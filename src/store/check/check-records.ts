@@ -3,6 +3,7 @@
 import type { Uint32List } from "../../base/memory/uint32-list.ts";
 import { type HashSeed, orderHash } from "../../base/record/order-hash.ts";
 import { isHashOfPart } from "../../base/record/part-groups.ts";
+import { isSoundReceipt } from "../../base/record/receipt.ts";
 import {
   expiryAt,
   flagsAt,
@@ -73,6 +74,8 @@ function problemOf(
     return "expires at time 0";
   const type = typeAt(words, offset);
   const valueStart = valueEnd - valueBytesAt(words, offset);
+  if (type === RecordType.RECEIPT)
+    return isSoundReceipt(bytes, valueStart, valueEnd) ? undefined : "is a malformed receipt";
   const problem = valueProblem({
     type,
     slot: slotAt(words, offset),

@@ -162,7 +162,11 @@ export class CheckedTable implements RecordIterator {
         "a key is not where this directory's identity puts it: another directory's table",
       );
     }
-    if (record.type === RecordType.RANGE_DELETION || !hasWellFormedHeader(record))
+    if (
+      record.type === RecordType.RANGE_DELETION ||
+      record.type === RecordType.RECEIPT ||
+      !hasWellFormedHeader(record)
+    )
       this.#fault("a record is malformed");
     else if (!hasWholePage(record)) this.#fault("a record has a malformed page");
   }

@@ -190,6 +190,10 @@ export class Replay {
       this.#patches.apply(segment, offset, sequence);
       return;
     }
+    if (type === RecordType.RECEIPT) {
+      memtable.insertPatch(offset, false);
+      return;
+    }
     const keyStart = keyStartAt(words, offset);
     if (type === RecordType.RANGE_DELETION) {
       memtable.insertUnindexed(offset);

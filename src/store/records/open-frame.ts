@@ -82,6 +82,7 @@ export class OpenFrame {
     const start = this.#log.openFrameStart + FRAME_HEADER_BYTES;
     for (let offset = start; offset < end; offset += recordBytesAt(words, offset)) {
       countWork(1);
+      if (typeAt(words, offset) === RecordType.RECEIPT) continue;
       const keyEnd = keyStartAt(words, offset) + keyBytesAt(words, offset);
       const key = Buffer.from(bytes.subarray(keyStartAt(words, offset), keyEnd));
       if (spaceOfSlot(slotAt(words, offset)) !== space || !isWanted(key)) continue;

@@ -6,6 +6,7 @@ import {
   CHUNK_SUB_KEY_BYTES,
   flagsAt,
   hashAt,
+  isOfLogOnly,
   KEY_BYTES_MAX,
   keyBytesAt,
   keyStartAt,
@@ -82,7 +83,7 @@ export function listGivenUp({ directory, cut, keptDeletions }: CutPlan): GivenUp
           (kept) => kept.sequence >= sequence && kept.startSlot <= start && end <= kept.endSlot,
         );
         if (!isKept) counts.deletionCount++;
-      } else {
+      } else if (type !== RecordType.RECEIPT) {
         const name = key.toString("latin1");
         keys.set(qualifiedKey(space, name), { space, name });
       }
@@ -154,11 +155,7 @@ function trueLengthsAt(
 ): { key: number; subKey: number } | undefined {
   const type = typeAt(words, offset);
   const [low, stored] = [keyBytesAt(words, offset), subKeyBytesAt(words, offset)];
-  if (
-    type === RecordType.RANGE_DELETION ||
-    type === RecordType.SLOT_MOVES ||
-    type === RecordType.PATCH
-  ) {
+  if (type === RecordType.RANGE_DELETION || type === RecordType.SLOT_MOVES || isOfLogOnly(type)) {
     const next = offset + recordBytesAt(words, offset);
     const isWhole =
       next > offset && next <= end && findMalformed(bytes, offset, next, 1) === undefined;

@@ -193,7 +193,7 @@ function isOf(
   slots: readonly SlotRange[],
 ): boolean {
   const type = typeAt(words, offset);
-  if (type === RecordType.SLOT_MOVES) return false;
+  if (type === RecordType.SLOT_MOVES || type === RecordType.RECEIPT) return false;
   if (type !== RecordType.RANGE_DELETION) {
     return hasSlot(slots, slotAt(words, offset));
   }

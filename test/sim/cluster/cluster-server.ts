@@ -330,6 +330,8 @@ export class ClusterServer {
       },
       takesRuns: (to) => this.#forwarding.takesRuns(to),
       takesChanges: (to) => this.#forwarding.takesChanges(to),
+      carriesReceipts: true,
+      recall: (to, isRecalled) => this.#forwarding.recall(to, isRecalled),
       abandon: () => this.#forwarding.abandon(),
     };
   }

@@ -317,7 +317,8 @@ function gatewayFields({ gateways }: ClusterContext): InfoField[] {
 /** Returns the cluster's part of INFO dkv. */
 export function clusterNodeFields({ cluster, statistics }: ServerContext): InfoField[] {
   if (cluster === undefined) return [];
-  const { redirects, forwards, refusals, scatters } = cluster.router.counts;
+  const { counts } = cluster.router;
+  const { redirects, forwards, refusals, scatters } = counts;
   return [
     ["cluster_mode", cluster.topology.mode],
     ...standingFields(cluster),
@@ -326,6 +327,8 @@ export function clusterNodeFields({ cluster, statistics }: ServerContext): InfoF
     ["cluster_redirects", redirects],
     ["cluster_forwards", forwards],
     ["cluster_forwards_refused", refusals],
+    ["cluster_forwards_settled", counts.settledWrites],
+    ["cluster_forwards_unknown", counts.unknownWrites],
     ["cluster_scattered_commands", scatters],
     ["cluster_cross_slot_commands", statistics.crossSlotCommands],
     ["cluster_other_database_commands", statistics.otherDatabaseCommands],
