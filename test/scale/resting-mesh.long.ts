@@ -58,7 +58,7 @@ test("a move and a failover invalidate their own keys, and leave the others cach
   reader.connection.close();
 }, 240_000);
 
-test("a write for a set that has fallen silent is given up long before the rest would end", async () => {
+test("a write for a set that has fallen silent is in doubt long before the rest would end, and then runs once", async () => {
   const near = await cluster.writerOf(LOW);
   const client = await PushClient.open(near.port);
   await client.ask("CLIENT SETINFO LIB-NAME tester");
@@ -66,10 +66,13 @@ test("a write for a set that has fallen silent is given up long before the rest 
   const others = cluster.nodes.filter((node) => node !== near && node.isRunning);
   for (const node of others) node.signal("SIGSTOP");
   const startMs = performance.now();
-  const reply = await client.ask(`SET ${HIGH} v`);
+  const { length } = await linksOf(near);
+  const reply = client.ask(`INCR ${HIGH}`);
+  // The 16 links within the own set do not rest. Of the others, only the one with the write ends as soon.
+  await until("the write's link ends", async () => (await linksOf(near)).length < length - 16);
   const waitedMs = performance.now() - startMs;
   for (const node of others) node.signal("SIGCONT");
+  expect(await reply).toMatch(/^(:?1$|-?TRYAGAIN)/);
   client.connection.close();
-  expect(reply).toContain("UNKNOWN");
   expect(waitedMs).toBeLessThan(15_000);
 }, 240_000);

@@ -25,12 +25,16 @@ const UNIT_MAX = 2 * MIB;
 
 function randomUnit(random: SimRandom): ForwardUnit {
   const isWatched = random.below(2) === 0;
-  const kinds = ["command", "transaction", "watch", "unwatch"] as const;
+  const kinds = ["command", "transaction", "watch", "unwatch", "floor", "outcomes"] as const;
+  const number = random.pick([0, 1, 2 ** 32, 2 ** 48 - 1]);
   return {
     client: random.below(2) === 0 ? random.below(1000) : Number.MAX_SAFE_INTEGER - random.below(9),
     epoch: random.below(2) === 0 ? random.below(1000) : 2 ** 40 + random.below(1000),
     slot: random.below(1024),
-    kind: isWatched ? "transaction" : kinds[random.below(4)]!,
+    kind: isWatched ? "transaction" : random.pick(kinds),
+    number,
+    sender: number && random.below(2 ** 16) * 2 ** 32 + 7,
+    lastWriteNumber: number && number - 1 + random.below(1000),
     isWatched,
     watch: undefined,
     protocol: random.below(2) === 0 ? 2 : 3,
@@ -84,9 +88,10 @@ describe("a unit's bytes", () => {
   test("whatever they are, reading them throws nothing and keeps the bounds", () => {
     for (let run = 0; run < 10 * RUNS; run++) {
       const random = new SimRandom(SEED + run);
-      const bytes = Buffer.from(random.bytes(random.below(40)));
+      const bytes = Buffer.from(random.bytes(random.below(60)));
       if (random.below(2) === 0 && bytes.length > 20) bytes.fill(0, 5, 20);
       if (random.below(4) === 0 && bytes.length > 28) bytes.fill(0, 25, 28)[19] = 32;
+      if (random.below(4) === 0 && bytes.length > 20) bytes[19]! |= 128;
       const unit = new UnitHeader();
       if (!unit.read(bytes, 0, bytes.length)) continue;
       expect(unit.start).toBeLessThan(bytes.length);
