@@ -114,6 +114,8 @@ export interface PeerReceipts {
   readonly mustDefer: boolean;
   /** Called right before the command's unit ends. Its reply begins at `start`. Throws as a write does. */
   log(start: number): void;
+  /** Takes the place of log() for EXEC, which cannot run again once its transaction and its watches have ended. */
+  logTransaction(): void;
   /** As log(), for a held unit, which may still be taken back. */
   logHeld(reply: readonly Buffer[]): void;
   onTakenBack(): void;

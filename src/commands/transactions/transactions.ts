@@ -52,6 +52,7 @@ function exec({ client, server, store, reply }: CommandContext): void {
 function runWatched(client: CommandContext["client"], server: CommandContext["server"]): void {
   try {
     server.runTransaction(client);
+    client.routing?.receipts?.logTransaction();
   } catch (error) {
     client.isWatchBroken = false;
     throw error;

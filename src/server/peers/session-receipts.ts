@@ -147,7 +147,14 @@ export class SessionReceipts implements PeerReceipts, Receipt {
   }
 
   log(start: number): void {
-    if (!this.#isDue) return;
+    if (this.#isDue && this.#client.lastCommand!.name !== "exec") this.#log(start);
+  }
+
+  logTransaction(): void {
+    if (this.#isDue) this.#log(this.#client.work.replyStart);
+  }
+
+  #log(start: number): void {
     const { reply, context } = this.#client;
     this.#take(reply, start, context.store.receipts.replyBytesMax);
     this.#append();

@@ -52,7 +52,9 @@ export function startEpoch({ store, topology }: ClusterMember): void {
 
 export async function startWithReceipts(links: BrokenLinks): Promise<StaticCluster> {
   const cluster = await StaticCluster.start({ sets: [2], links, mode: "plain" });
-  partsOf(cluster.writer(0).store).log.raiseFormat(RECEIPT_FORMAT);
+  const { log } = partsOf(cluster.writer(0).store);
+  log.raiseFormat(RECEIPT_FORMAT);
+  log.retain({ from: 0, bytesMax: Number.POSITIVE_INFINITY });
   startEpoch(cluster.writer(0));
   return cluster;
 }

@@ -1,5 +1,6 @@
 /** Forwarded writes whose link breaks, between two servers with real stores and sockets. */
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from "bun:test";
+import { SEGMENT_FULL } from "../../../src/store/units/interrupt.ts";
 import { until } from "../../support/dkv-cluster.ts";
 import { RawConnection } from "../../support/raw-connection.ts";
 import type { ClusterMember, StaticCluster } from "../../support/static-cluster.ts";
@@ -38,7 +39,7 @@ beforeEach(async () => {
 });
 
 const times = (count: number, text: string) => Array<string>(count).fill(text);
-const SLOW = "local\tn=0\twhile\tn<3e7\tdo\tn=n+1\tend\treturn\tredis.call('incr','n')";
+const SLOW = "local\tn=0\twhile\tn<4e6\tdo\tn=n+1\tend\treturn\tredis.call('incr','n')";
 
 /** The requests, and their replies after a single run. `n` is 1 afterwards, unless a last number says otherwise. */
 const CASES: Record<string, [string[], string[], number?]> = {
@@ -100,6 +101,21 @@ describe.each(["request", "reply"] as const)("the link loses the %s", (loss) => 
     listener.close();
   });
 });
+
+test.each(Object.entries(CASES))(
+  "%s runs again from its start if the segment has no room for its receipt",
+  async (_, [requests, replies, count = 1]) => {
+    const { receipts } = writer.store;
+    const { append } = receipts;
+    receipts.append = () => {
+      receipts.append = append;
+      throw SEGMENT_FULL;
+    };
+    links.losses.push("reply");
+    expect(await ask(client, ...requests)).toEqual(replies);
+    expect(await ask(direct, "GET n")).toEqual([bulk(`${count}`)]);
+  },
+);
 
 test("a long script's receipt has its reply", async () => {
   links.losses.push("link");

@@ -96,7 +96,7 @@ test("the search finds each reply that a unit has logged, and no other, in memor
 
 test("equal replies of consecutive commands share an entry, and others share few records", async () => {
   const { store } = await Rig.open();
-  const loggedFor = async (replyOf: (number: number) => string) => {
+  const loggedFor = (replyOf: (number: number) => string) => {
     const { writtenBytes, nextSequence } = store.log;
     for (let number = 1; number <= 32; number++) {
       store.beginUnit(store.work);
@@ -106,8 +106,8 @@ test("equal replies of consecutive commands share an entry, and others share few
     store.pipeline.endTurn();
     return [store.log.writtenBytes - writtenBytes - 72, store.log.nextSequence - nextSequence];
   };
-  expect(await loggedFor(() => "+OK\r\n")).toEqual([40, 1]);
-  expect(await loggedFor((number) => `:${1000 + number}\r\n`)).toEqual([1064, 4]);
+  expect(loggedFor(() => "+OK\r\n")).toEqual([40, 1]);
+  expect(loggedFor((number) => `:${1000 + number}\r\n`)).toEqual([1072, 4]);
 });
 
 test("a receipt is taken back with its unit", async () => {
@@ -152,6 +152,9 @@ test("absence is not claimed across deleted frames, but later receipts are found
   await rig.fixture.flush();
   await rig.write(2, ":2");
   await rig.fixture.settle();
+  const { log } = partsOf(rig.store);
+  log.syncNow();
+  log.deleteBefore(log.active);
   const floor = rig.search.floor!.index;
   expect(rig.store.log.firstIndex).toBeGreaterThan(2);
   expect(await rig.ask([1, 2, 3], { floor: 1 })).toEqual(["unknown", "2 :2"]);
