@@ -5,6 +5,7 @@ import { sleep } from "../../../src/base/clock.ts";
 import type { FileSystem } from "../../../src/base/disk/file-system.ts";
 import { CorruptionError, DiskFullError } from "../../../src/base/errors.ts";
 import { MemoryAccount } from "../../../src/base/memory/memory-account.ts";
+import { RECEIPT_FORMAT } from "../../../src/base/record/formats.ts";
 import { StoreLog } from "../../../src/cluster/member/store-log.ts";
 import { InlineExecutor } from "../../../src/lsm/worker/storage-executor.ts";
 import type { StorageJob, StorageResult } from "../../../src/lsm/worker/storage-job.ts";
@@ -106,6 +107,28 @@ test("the log that is kept for a node follows a lower limit", async () => {
   expect(await firstAfterWrites()).toBe(1);
   replication.retainBytesMax = 0;
   expect(await firstAfterWrites()).toBeGreaterThan(1);
+});
+
+test("a log with receipts keeps its last 40 s within the budget, though no node lacks them", async () => {
+  const replication = { commitIndex: 0, retainBytesMax: 64 * KIB * KIB };
+  const clock = new SimulatedClock(START_MS, true);
+  const log = await open(new MemoryFileSystem(), "always", undefined, clock, replication);
+  await lead(log);
+  partsOf(log.store).log.raiseFormat(RECEIPT_FORMAT);
+  const firstAfterWrites = async () => {
+    for (let at = 0; at < FRAMES; at++) {
+      await write(log, at);
+      await settle();
+      log.retain(log.standing.last + 1);
+    }
+    return log.standing.firstRetained;
+  };
+  expect(await firstAfterWrites()).toBe(1);
+  clock.advance(41_000);
+  const first = await firstAfterWrites();
+  expect(first).toBeWithin(FRAMES / 2, FRAMES + 3);
+  replication.retainBytesMax = 0;
+  expect(await firstAfterWrites()).toBeGreaterThan(2 * FRAMES);
 });
 
 /** Ends `count` segments by their images, so that each file has some hundred bytes. */
