@@ -27,6 +27,7 @@ async function throughCrash<T>(call: (redis: Redis) => Promise<T>): Promise<T[]>
   let isRunning = true;
   const clients = Array.from({ length: CONNECTIONS }, async () => {
     const redis = new Redis(replica.port, "127.0.0.1");
+    redis.on("error", () => undefined);
     redis.on("close", () => isRunning && troubles.push("closed"));
     while (isRunning)
       await call(redis).then(

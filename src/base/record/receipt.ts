@@ -96,8 +96,8 @@ export class ReceiptEntries implements NumberedReply {
 }
 
 /** Returns true if all entries of the value bytes[start, end) fit. */
-export function isSoundReceipt(bytes: Uint8Array, start: number, end: number): boolean {
+export const isSoundReceipt = (bytes: Uint8Array, start: number, end: number): boolean => {
   const entries = new ReceiptEntries(bytes, start + NUMBER_BYTES, end);
   while (entries.next());
   return !entries.isMalformed;
-}
+};

@@ -67,10 +67,13 @@ export const isWellFormed = (
   if (type === RecordType.TOMBSTONE) return valueBytes === 0;
   if (type === RecordType.CHUNKED)
     return valueBytes === CHUNKED_VALUE_BYTES || valueBytes === MOVED_CHUNKED_VALUE_BYTES;
-  if (type === RecordType.RECEIPT)
-    return flags === 0 && keyBytes === 0 && valueBytes >= RECEIPT_BYTES_MIN;
-  return type === RecordType.RANGE_DELETION && keyBytes === 0 && valueBytes === RANGE_VALUE_BYTES;
+  return keyBytes === 0 && isKeyless(type, flags, valueBytes);
 };
+
+const isKeyless = (type: number, flags: number, valueBytes: number): boolean =>
+  type === RecordType.RECEIPT
+    ? flags === 0 && valueBytes >= RECEIPT_BYTES_MIN
+    : type === RecordType.RANGE_DELETION && valueBytes === RANGE_VALUE_BYTES;
 
 const isPatch = (
   flags: number,

@@ -42,7 +42,7 @@ export interface OutcomeQuestion {
  *   unknown   the log cannot tell
  *   more      they may have entries that did not fit: ask again
  */
-export type Verdict = "absent" | "unknown" | "more";
+type Verdict = "absent" | "unknown" | "more";
 const VERDICTS: readonly Verdict[] = ["absent", "unknown", "more"];
 
 export interface OutcomeAnswer {

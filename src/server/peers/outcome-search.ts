@@ -8,27 +8,17 @@
  *
  * One pass over the log serves all questions that wait when it begins. So the forwarders of a failover share one or two.
  */
-import { uint48At } from "../../base/bytes/bytes.ts";
 import { type Clock, sleep } from "../../base/clock.ts";
 import { DiskError } from "../../base/errors.ts";
 import { RECEIPT_FORMAT } from "../../base/record/formats.ts";
-import { ENTRY_HEAD_BYTES, NUMBER_BYTES, ReceiptEntries } from "../../base/record/receipt.ts";
-import {
-  RecordType,
-  recordBytesAt,
-  typeAt,
-  valueBytesAt,
-  valueStartAt,
-} from "../../base/record/record.ts";
+import { ENTRY_HEAD_BYTES, ReceiptEntries } from "../../base/record/receipt.ts";
 import type {
   OutcomeAnswer,
   OutcomeQuestion,
   ToldFloor,
 } from "../../routing/once/outcome-messages.ts";
-import { frameBytesAt, type RecordBytes, recordBytesOf } from "../../store/slots/slot-records.ts";
+import { type ReceiptVisitor, visitReceipts } from "../../store/log/receipt-scan.ts";
 import type { Store } from "../../store/store.ts";
-import { FRAME_HEADER_BYTES, formatOfFrameAt } from "../../wal/frame.ts";
-import type { FrameBytes } from "../../wal/log-reader.ts";
 import type { Fences } from "./fences.ts";
 
 const SLICE_BYTES = 256 * 1024;
@@ -191,7 +181,7 @@ export class OutcomeSearch {
     // Frames in memory are borrowed, and must be used before any wait.
     const frames = read instanceof Promise ? await read.catch(unlessOfDisk) : read;
     if (servedStore() !== store) return false;
-    if (frames !== undefined) scanFrames(frames, open);
+    if (frames !== undefined) visitReceipts(frames, visitorOf(open));
     const { firstIndex } = store.log;
     const end = frames?.last ?? (firstIndex > from ? firstIndex - 1 : to);
     for (const search of open) {
@@ -220,31 +210,15 @@ function spanOf({ log, hold }: Store, { epoch, floor }: OutcomeQuestion): Span |
   return { first, last, final: last };
 }
 
-function scanFrames(frames: FrameBytes, searches: readonly Search[]): void {
-  const source = recordBytesOf(frames.bytes);
+function visitorOf(searches: readonly Search[]): ReceiptVisitor {
   const bySender = Map.groupBy(searches, ({ question }) => question.sender);
   const unsure = searches.filter(({ hasReceipts }) => !hasReceipts);
-  for (let at = 0, index = frames.first; index <= frames.last; index++) {
-    const start = at + FRAME_HEADER_BYTES;
-    const end = at + frameBytesAt(source.words, at);
-    for (const search of unsure)
-      if (!search.hasReceipts)
-        search.noteFrame(index, formatOfFrameAt(source.words, at), start === end);
-    scanRecords(source, start, end, bySender);
-    at = end;
-  }
-}
-
-function scanRecords(
-  { bytes, words }: RecordBytes,
-  start: number,
-  end: number,
-  bySender: ReadonlyMap<number, readonly Search[]>,
-): void {
-  for (let offset = start; offset < end; offset += recordBytesAt(words, offset)) {
-    if (typeAt(words, offset) !== RecordType.RECEIPT) continue;
-    const value = valueStartAt(words, offset);
-    for (const search of bySender.get(uint48At(bytes, value)) ?? [])
-      search.take(bytes, value + NUMBER_BYTES, value + valueBytesAt(words, offset));
-  }
+  return {
+    onFrame(index, format, isEmpty) {
+      for (const search of unsure) if (!search.hasReceipts) search.noteFrame(index, format, isEmpty);
+    },
+    onReceipt(sender, bytes, start, end) {
+      for (const search of bySender.get(sender) ?? []) search.take(bytes, start, end);
+    },
+  };
 }

@@ -250,7 +250,7 @@ export class SessionReceipts implements PeerReceipts, Receipt {
 }
 
 /** Returns the bytes of the last reply, which begins at `start`. A hole at that place belongs to an earlier command. */
-function partsOf({ pieces, buffer, length }: ReplyWriter, start: number): Buffer[] {
+const partsOf = ({ pieces, buffer, length }: ReplyWriter, start: number): Buffer[] => {
   const parts: Buffer[] = [];
   let from = start;
   for (const piece of pieces) {
@@ -259,4 +259,4 @@ function partsOf({ pieces, buffer, length }: ReplyWriter, start: number): Buffer
     from = piece.at;
   }
   return [...parts, buffer.subarray(from, length)];
-}
+};
