@@ -215,7 +215,8 @@ function visitorOf(searches: readonly Search[]): ReceiptVisitor {
   const unsure = searches.filter(({ hasReceipts }) => !hasReceipts);
   return {
     onFrame(index, format, isEmpty) {
-      for (const search of unsure) if (!search.hasReceipts) search.noteFrame(index, format, isEmpty);
+      for (const search of unsure)
+        if (!search.hasReceipts) search.noteFrame(index, format, isEmpty);
     },
     onReceipt(sender, bytes, start, end) {
       for (const search of bySender.get(sender) ?? []) search.take(bytes, start, end);
