@@ -464,7 +464,7 @@ export class Forwarding implements UnitListener {
   }
 
   #take(unit: LaneUnit, outcome: ForwardOutcome): void {
-    const { lane } = unit;
+    const { lane, plan } = unit;
     if (unit.isWrite && mayHaveRun(unit, outcome))
       lane.lastWrite = Math.max(lane.lastWrite, unit.place);
     if (outcome.kind === "reply") {

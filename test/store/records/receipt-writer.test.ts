@@ -52,6 +52,14 @@ class Rig {
     return this.fixture.store;
   }
 
+  /** Ends the active segment, and flushes it. */
+  async flush(): Promise<void> {
+    this.store.pipeline.endTurn();
+    partsOf(this.store).segments.roll();
+    await this.fixture.settle();
+    await this.fixture.flush();
+  }
+
   write(number: number, reply: string, sender = SENDER): Promise<void> {
     return this.store.runUnit(() => log(this.store, number, reply, sender));
   }
@@ -82,7 +90,7 @@ test("the search finds each reply that a unit has logged, and no other, in memor
     if (sender === SENDER) expected.push(`${number} ${reply}`);
     if (random.below(40) === 0) store.pipeline.endTurn();
   }
-  await fixture.flush();
+  await rig.flush();
   const found: string[] = [];
   for (let at = 0; at < numbers.length; at += 500) {
     const [verdict, ...replies] = await rig.ask(numbers.slice(at, at + 500));
@@ -128,7 +136,7 @@ test("a start replays receipts, and a move leaves them out", async () => {
   const { bytes } = (await rig.store.log.readFrames(2, 2, 1024)) as FrameBytes;
   const moved = filterFrames(bytes, { index: 1, skip: 0 }, [{ start: 0, end: 1023 }], 1024);
   expect(moved).toMatchObject({ records: Buffer.alloc(0), index: 2 });
-  await rig.fixture.flush();
+  await rig.flush();
   expect(await rig.fixture.closeAndCheck()).toEqual([]);
 });
 
@@ -149,7 +157,7 @@ test("a receipt has no key, no flags, and room for an entry", () => {
 test("absence is not claimed across deleted frames, but later receipts are found", async () => {
   const rig = await Rig.open();
   await rig.write(1, ":1");
-  await rig.fixture.flush();
+  await rig.flush();
   await rig.write(2, ":2");
   await rig.fixture.settle();
   const { log } = partsOf(rig.store);
