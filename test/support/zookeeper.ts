@@ -182,7 +182,12 @@ export async function modeOf(server: ZookeeperProcess): Promise<string | undefin
 }
 
 /** Returns the answer to a four-letter word; empty if there is none. */
-export function askWord(server: ZookeeperProcess, word: string, waitMs = 1000): Promise<string> {
+export function askWord(
+  server: Pick<ZookeeperProcess, "clientAddress" | "clientPort"> &
+    Partial<Pick<ZookeeperProcess, "certificate">>,
+  word: string,
+  waitMs = 1000,
+): Promise<string> {
   return new Promise((resolve) => {
     let answer = "";
     const { certificate: own } = server;

@@ -58,6 +58,8 @@ export interface EnsembleWatchOptions {
 
 type Sighting = VisitedServer & Visit;
 
+type Scope = "due" | "all";
+
 interface Look {
   readonly begunMs: number;
   readonly sightings: readonly Sighting[];
@@ -113,21 +115,21 @@ export class EnsembleWatch implements EnsembleStatus {
     await Promise.all(ensemble.servers.map(({ host }) => names.tryLookup(host)));
   }
 
-  /** Resolves when `report` has the result. */
-  async lookNow(ports: "due" | "all" = "due"): Promise<void> {
+  /** Resolves when `report` has the result. "all" includes the trials that cost a server a line in its log. */
+  async lookNow(scope: Scope = "due"): Promise<void> {
     const { clock, names } = this.#options;
     this.#timer.cancel();
     for (const host of this.#hosts) names.refresh(host);
-    let look = await this.#lookOnce(undefined);
+    let look = await this.#lookOnce(undefined, scope);
     const known = troublesOf(this.#look);
     if (troublesOf(look).some((trouble) => !known.includes(trouble))) {
       await sleep(clock, SECOND_LOOK_MS);
       if (this.#isStopped) return;
-      look = await this.#lookOnce(look);
+      look = await this.#lookOnce(look, scope);
     }
     // A look that TRIAL has asked for may have overtaken this one.
     if (this.#look === undefined || look.begunMs >= this.#look.begunMs) this.#look = look;
-    await this.#tryPorts(ports);
+    await this.#tryPorts(scope);
     this.#timer.cancel();
     if (!this.#isStopped) this.#timer = clock.after(this.#intervalMs, () => void this.lookNow());
   }
@@ -150,7 +152,7 @@ export class EnsembleWatch implements EnsembleStatus {
     return Math.max(INTERVAL_MS_MIN, meanMs);
   }
 
-  async #lookOnce(unconfirmed: Look | undefined): Promise<Look> {
+  async #lookOnce(unconfirmed: Look | undefined, scope: Scope): Promise<Look> {
     const { ensemble, clock } = this.#options;
     const begunMs = clock.monotonicMs();
     const { files = [], ...options } = ensemble.tls?.() ?? {};
@@ -158,7 +160,7 @@ export class EnsembleWatch implements EnsembleStatus {
     const [configuration, machineAddresses, ...byName] = await Promise.all([
       within(clock, VISIT_MS_MAX, ensemble.readConfiguration()),
       within(clock, VISIT_MS_MAX, this.#machineAddresses()),
-      ...ensemble.servers.map((server) => this.#visitName(server, tls)),
+      ...ensemble.servers.map((server) => this.#visitName(server, tls, scope)),
     ]);
     if (configuration !== undefined) this.#configuration = configuration;
     const sightings = [...new Map(byName.flat().map((each) => [keyOf(each), each])).values()];
@@ -168,7 +170,7 @@ export class EnsembleWatch implements EnsembleStatus {
     return { begunMs, sightings, sinceMs, files, machineAddresses };
   }
 
-  async #tryPorts(scope: "due" | "all"): Promise<void> {
+  async #tryPorts(scope: Scope): Promise<void> {
     const { clock, ownHosts } = this.#options;
     const voters = readVoters(this.#configuration);
     const addressesOf = async (host: string) => {
@@ -193,14 +195,14 @@ export class EnsembleWatch implements EnsembleStatus {
   }
 
   /** A server may have an address in both families. So those of IPv6 count only if none of IPv4 is reached. */
-  async #visitName(server: ZookeeperServer, tls: ConnectionOptions | undefined) {
+  async #visitName(server: ZookeeperServer, tls: ConnectionOptions | undefined, scope: Scope) {
     const { clock } = this.#options;
     const addresses = await this.#addressesOf(server.host);
     if (typeof addresses === "string")
       return [{ ...server, address: "", state: "unresolved", reason: addresses } as const];
     const visit = async (address: string): Promise<Sighting> => {
       const visited = { ...server, address };
-      return { ...visited, ...(await visitServer(visited, tls, clock)) };
+      return { ...visited, ...(await visitServer(visited, tls, clock, scope === "all")) };
     };
     const families = [addresses.filter(isIPv4), addresses.filter((each) => !isIPv4(each))];
     let first: Sighting[] | undefined;

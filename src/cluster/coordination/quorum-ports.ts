@@ -9,7 +9,7 @@
  *     election               closed: it listens        logs one warning     at TRIAL, hourly, and at each look while closed
  *     quorum, of the leader                                                 never
  *
- * A follower proves its link to the leader by following, and an error in the leader's acceptor would end its term.
+ * A follower proves its link to the leader at a visit (zookeeper-visit.ts), and an error in the leader's acceptor would end its term.
  * The kernel reports ICMP's "port unreachable" as a refusal, so a firewall that answers so for the quorum port alone is not found.
  */
 import { connect } from "node:net";
@@ -22,6 +22,7 @@ const PAUSE_MS = 400;
 const ELECTION_INTERVAL_MS = 3_600_000;
 /** Other errors, such as a lack of descriptors, say nothing about the path. */
 const PATH_ERRORS = ["ETIMEDOUT", "EHOSTUNREACH", "ENETUNREACH", "EHOSTDOWN", "EACCES", "EPERM"];
+const WILDCARD = /^[0.:]+$/;
 const VOTER = /^server\.\d+=(?:\[([^\]]+)\]|([^:\s]+)):(\d+):(\d+)\S*:participant\b/gm;
 
 interface Voter {
@@ -39,12 +40,32 @@ export function readVoters(configuration: string): Voter[] {
   }));
 }
 
+interface PlacedVoter extends Voter {
+  readonly addresses: readonly string[];
+}
+
+interface SeenServer {
+  readonly host: string;
+  readonly address: string;
+  readonly state: string;
+}
+
+/** A server may call itself 0.0.0.0. It is then the one server of the directive that the other lines do not name. */
+function placeWildcard(voters: readonly PlacedVoter[], sightings: readonly SeenServer[]) {
+  const named = voters.flatMap(({ addresses }) => addresses);
+  const rest = sightings.filter(({ address }) => !named.includes(address));
+  if (new Set(rest.map(({ host }) => host)).size !== 1) return voters;
+  const place = { host: rest[0]!.host, addresses: rest.map(({ address }) => address) };
+  return voters.map((voter) => (WILDCARD.test(voter.host) ? { ...voter, ...place } : voter));
+}
+
 /** Returns the ports of the voters on other machines that the last look has found in the quorum. */
 export function portsToTry(
-  voters: readonly (Voter & { readonly addresses: readonly string[] })[],
+  configured: readonly PlacedVoter[],
   ownAddresses: readonly string[],
-  sightings: readonly { readonly address: string; readonly state: string }[],
+  sightings: readonly SeenServer[],
 ): QuorumPort[] {
+  const voters = placeWildcard(configured, sightings);
   const others = voters.filter(({ addresses }) => !addresses.some((a) => ownAddresses.includes(a)));
   if (others.length === voters.length) return [];
   return others.flatMap(({ host, addresses, quorumPort, electionPort }): QuorumPort[] => {

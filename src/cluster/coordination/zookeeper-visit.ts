@@ -1,9 +1,12 @@
 /**
- * Asks one ZooKeeper server whether it is in the quorum, without a session, so that the ensemble logs no transaction.
+ * Asks one ZooKeeper server whether it is in the quorum. An ordinary visit has no session, so that the ensemble logs no transaction.
  *
  * The question is the four-letter word `srvr`, which Apache's servers always allow, also over TLS. Only a server that serves
  * names its mode. A server that does not answer the word is asked to resume a session that never existed: it says that the
  * session has expired if it serves, and closes the connection otherwise.
+ *
+ * A follower that has lost its leader names its mode until `syncLimit` is over. So a thorough visit asks it for a new session,
+ * which the leader has to commit. That session expires unused.
  *
  *     request   length (4), version (4), newest zxid (8), timeout (4), session (8), length (4), password (16), read-only (1)
  *     reply     length (4), version (4), timeout (4), session (8), …
@@ -26,6 +29,9 @@ const REPLY_BYTES_MAX = 4096;
 const CHAIN_LENGTH_MAX = 8;
 const WORD = Buffer.from("srvr");
 const MODE = /^Mode: (leader|follower|observer|standalone|read-only)$/m;
+const NEW_SESSION = 0n;
+/** No real session has this id. Its server would drop the connection of that session before it checks the password. */
+const UNKNOWN_SESSION = -1n;
 const RESUME_BYTES = 45;
 /** With and without the last byte, which says whether the server is read-only. */
 const RESUME_REPLY_BYTES = [36, 37];
@@ -58,6 +64,7 @@ export async function visitServer(
   server: VisitedServer,
   tls: ConnectionOptions | undefined,
   clock: Clock,
+  isThorough: boolean,
 ): Promise<Visit> {
   const limit = { clock, endMs: clock.monotonicMs() + VISIT_MS_MAX };
   const { reply, failure, lives } = await exchange(server, tls, WORD, limit);
@@ -66,11 +73,14 @@ export async function visitServer(
     certificateDue: firstDue(lives),
   };
   const told = failure ?? readAnswer(reply.toString("latin1"));
-  if (told !== undefined) return { ...told, ...shown };
-  const resumed = await exchange(server, tls, resumeRequest(), limit);
+  const asksLeader = isThorough && told?.state === "follower";
+  if (told !== undefined && !asksLeader) return { ...told, ...shown };
+  const request = sessionRequest(asksLeader ? NEW_SESSION : UNKNOWN_SESSION);
+  const resumed = await exchange(server, tls, request, limit);
   const isServing =
     resumed.reply.length >= 4 && RESUME_REPLY_BYTES.includes(resumed.reply.readInt32BE(0));
-  if (isServing) return { state: "serving", ...shown };
+  if (isServing) return { state: "serving", ...told, ...shown };
+  if (asksLeader) return { state: "no-quorum", ...shown };
   return { ...(resumed.failure ?? { state: "refusing" }), ...shown };
 }
 
@@ -81,12 +91,11 @@ function readAnswer(text: string): Visit | undefined {
   return { state: mode as ZookeeperServerState, zxid: /^Zxid: (\w+)/m.exec(text)?.[1] };
 }
 
-function resumeRequest(): Buffer {
+function sessionRequest(session: bigint): Buffer {
   const request = Buffer.alloc(4 + RESUME_BYTES);
   request.writeInt32BE(RESUME_BYTES, 0);
   request.writeInt32BE(VISIT_MS_MAX, 16);
-  // No real session has this id. Its server would drop the connection of that session before it checks the password.
-  request.writeBigInt64BE(-1n, 20);
+  request.writeBigInt64BE(session, 20);
   request.writeInt32BE(16, 28);
   return request;
 }

@@ -152,6 +152,36 @@ server.3=127.0.0.3:${freePort()}:${refused}:participant;0.0.0.0:2181`;
   expect([quorum.count, election.count]).toEqual([0, 2]);
 });
 
+// `cluster init` has each server call itself 0.0.0.0, and the configuration is that of one server.
+test.each([
+  ["beside it", "0.0.0.0", "127.0.0.3"],
+  ["on another machine", "db1", "0.0.0.0"],
+  ["in IPv6's form", "db1", "[0:0:0:0:0:0:0:0]"],
+])("EnsembleWatch finds the server that has no address of its own %s", async (_, first, third) => {
+  const servers = [
+    { host: "db1", port: (await fake(mode("follower"), "127.0.0.4")).port },
+    { host: "127.0.0.2", port: (await fake(mode("leader"), "127.0.0.2")).port },
+    { host: "127.0.0.3", port: (await fake(mode("follower"), "127.0.0.3")).port },
+  ];
+  const port = freePort();
+  const configuration = [first, "127.0.0.2", third]
+    .map((host, at) => `server.${at + 1}=${host}:${freePort()}:${port}:participant`)
+    .join("\n");
+  const { closedPorts } = await look(servers, { configuration, addresses: { db1: ["127.0.0.4"] } });
+  expect(closedPorts.map(({ host }) => host).toSorted()).toEqual(["127.0.0.2", "127.0.0.3"]);
+});
+
+test("EnsembleWatch has a follower reach its leader at TRIAL, and only then", async () => {
+  const server = await fake(mode("follower"));
+  const watch = watchOf([local(server)]);
+  const stateAfter = (scope: "due" | "all") =>
+    watch.lookNow(scope).then(() => watch.report!.servers[0]!.state);
+  expect(await stateAfter("all")).toBe("follower");
+  server.refusesSessions = true;
+  expect(await stateAfter("due")).toBe("follower");
+  expect(await stateAfter("all")).toBe("no-quorum");
+});
+
 test("EnsembleWatch reads the end of an expired certificate and of an intermediate, and sends a refused server nothing", async () => {
   const { authority, expired, foreign } = testCertificates();
   const intermediate = new TestAuthority("intermediate", { endMs: Date.now() + DAY_MS }, authority);

@@ -1,9 +1,9 @@
 /**
  * The rounds of the campaign.
  *
- *     faults ─► check ─► if it passes: a machine is lost, writes, SAVE, a restore ─► remedies ─► check --wait
+ *     faults ─► check ─► if it passes: a machine is lost, writes, a quorum, SAVE, a restore ─► remedies ─► check --wait
  *
- * `check` is wrong if it passes and one of the three steps fails, or if it does not pass with only harmless faults, or none.
+ * `check` is wrong if it passes and one of those steps fails, or if it does not pass with only harmless faults, or none.
  */
 import * as fs from "node:fs";
 import { holdsWithin } from "../../../scripts/start/waiting.ts";
@@ -13,6 +13,7 @@ import { RespClient } from "../../../src/tools/client/resp-client.ts";
 import type { SimRandom } from "../../sim/random.ts";
 import { DKV } from "../../support/dkv-program.ts";
 import { startServer } from "../../support/server-process.ts";
+import { askWord } from "../../support/zookeeper.ts";
 import { HARMFUL, HARMLESS, type SiteFault } from "./faults.ts";
 import type { Site, SiteMachine } from "./site.ts";
 
@@ -128,10 +129,20 @@ export class Rounds {
     await victim.powerOff();
     const failed = [...before, ...(await this.#write(others, `without ${victim.name}`))];
     if (failed.length > 0) return failed;
+    if (!(await holdsWithin(STEP_MS_MAX, () => this.#hasQuorum(others))))
+      return [`ZooKeeper has no quorum without ${victim.name}`];
     const refusal = await this.#untilOk(others, ["SAVE"]);
     return refusal === undefined
       ? await this.#restore()
       : [`no SAVE without ${victim.name}: ${refusal}`];
+  }
+
+  /** A primary that has survived writes without ZooKeeper, so the writes do not show this. */
+  async #hasQuorum(machines: readonly SiteMachine[]): Promise<boolean> {
+    const ask = ({ name }: SiteMachine) =>
+      askWord({ clientAddress: this.#site.network.addressOf(name), clientPort: 2181 }, "srvr");
+    const answers = (await Promise.all(machines.map(ask))).join();
+    return /Mode: leader/.test(answers) && /Mode: follower/.test(answers);
   }
 
   /** Sends the command to each machine in turn. Returns the last replies if none was OK in time. */
