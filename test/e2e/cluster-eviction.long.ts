@@ -31,7 +31,7 @@ describe.skipIf(MISSING !== "")("a cluster with an eviction policy", () => {
 
   beforeAll(async () => {
     const flags = ["--maxmemory-policy", "allkeys-lru", "--max-data", `${LIMIT_BYTES}`];
-    flags.push("--engine-segment-bytes", `${SEGMENT_BYTES}`);
+    flags.push("--engine-segment-bytes", `${SEGMENT_BYTES}`, "--engine-compression", "none");
     cluster = await DkvCluster.start({ sets: 1, nodesPerSet: 3, writeQuorum: 2, flags });
   });
   afterAll(() => cluster?.stop());

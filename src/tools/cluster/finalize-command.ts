@@ -22,7 +22,7 @@ const UNCHANGED = "Nothing has changed.";
 export interface WayBack {
   /** The highest format of any node's log. */
   readonly format: number;
-  /** True if all sets with slots have the latest format that their primaries read. */
+  /** True if all sets that have slots and answer have the latest format that their primaries read. */
   readonly isFinalized: boolean;
   /** The oldest version of dkv that opens the directories of all nodes that report their format. */
   readonly oldestVersion: string;
@@ -33,8 +33,8 @@ export interface WayBack {
 const formatOf = ({ info }: AskedNode): number => Number(info.get("data_format") ?? 0);
 const latestOf = ({ info }: AskedNode): number => Number(info.get("data_format_latest") ?? 0);
 const oldestOf = ({ info }: AskedNode): string => info.get("data_oldest_version") ?? "";
-const hasLatest = (node: AskedNode | undefined): boolean =>
-  node !== undefined && formatOf(node) > 0 && formatOf(node) === latestOf(node);
+const hasLatest = (node: AskedNode): boolean =>
+  formatOf(node) > 0 && formatOf(node) === latestOf(node);
 
 /** Spares have no data. */
 function holdersIn(picture: ClusterPicture): readonly AskedNode[] {
@@ -49,8 +49,8 @@ export function wayBackOf(picture: ClusterPicture): WayBack | undefined {
   );
   if (newest === undefined) return undefined;
   const sets = picture.sets.filter(({ slots }) => slots.length > 0);
-  // During a failover the other nodes speak for their set.
-  const speakers = sets.map((set) => [writerOf(set), ...set.nodes].find((it) => it?.isReachable));
+  // The primary comes first. During a failover another node speaks for its set.
+  const speakers = sets.flatMap(({ nodes }) => nodes.find(({ isReachable }) => isReachable) ?? []);
   return {
     format: Math.max(...told.map(formatOf)),
     isFinalized: (picture.isStandalone ? told : speakers).every(hasLatest),
