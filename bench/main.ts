@@ -6,6 +6,7 @@ import { largeDocumentCommand } from "./any-size/large-document.ts";
 import { backupCommand } from "./backup/backup.ts";
 import { clusterCommand } from "./cluster/cluster.ts";
 import { forwardCommand } from "./cluster/forwarding.ts";
+import { gatewayCommand } from "./cluster/gateway.ts";
 import { lifecycleCommand } from "./cluster/lifecycle.ts";
 import { setsCommand } from "./cluster/many-sets.ts";
 import { moveRateCommand } from "./cluster/move-rate.ts";
@@ -82,6 +83,7 @@ const COMMANDS = [
   setsCommand,
   consoleCommand,
   forwardCommand,
+  gatewayCommand,
   silenceCommand,
   moveRateCommand,
   startCommand,

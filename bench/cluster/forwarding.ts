@@ -30,6 +30,7 @@ import {
 } from "../harness.ts";
 import { runRedisBenchmark } from "../load/redis-benchmark.ts";
 import { atMost, printBudgets, saveResults } from "../report.ts";
+import { compareBefore } from "./forward-before.ts";
 import {
   clusterAddress,
   clusterNodeKind,
@@ -94,8 +95,9 @@ async function startPair(
   zookeeper: Zookeeper,
   mode: Mode,
   { tree, maxmemory }: ForwardOptions,
+  root: string = mode,
 ): Promise<Pair> {
-  const address = clusterAddress(zookeeper, mode);
+  const address = clusterAddress(zookeeper, root);
   const flags =
     mode === "sharded" ? ["--cluster-redirect", "forward"] : ["--cluster-mode", "plain"];
   const start = async (): Promise<ServerProcess> => {
@@ -233,10 +235,36 @@ async function forwarding(options: ForwardOptions): Promise<number> {
   return missed;
 }
 
+/** Like forwarding(), for the comparison with the checkout `before`, in the plain mode. */
+async function againstBefore(
+  options: ForwardOptions,
+  before: string,
+  scale: number,
+): Promise<number> {
+  requireZookeeper();
+  const workspace = await Workspace.open(options);
+  const zookeeper = await startZookeeper();
+  const { cells, budgets } = await compareBefore({
+    ...options,
+    before: await startPair(workspace, zookeeper, "plain", { ...options, tree: before }, "before"),
+    now: await startPair(workspace, zookeeper, "plain", options),
+    scale,
+    progress: new Progress(),
+  });
+  workspace.close();
+  await zookeeper.stop();
+  const missed = printBudgets(budgets);
+  const { busyCoresBefore } = workspace;
+  const settings = { ...options, before };
+  const run = { benchmark: "forward-before", busyCoresBefore, settings, budgets, cells };
+  console.log(`\nsaved ${await saveResults(run, { path: options.out, isLocal: options.isLocal })}`);
+  return missed;
+}
+
 const FORWARD_SIZES = {
-  full: { rounds: 5, requests: 640_000 },
-  quick: { rounds: 3, requests: 320_000 },
-  smoke: { rounds: 1, requests: 32_000 },
+  full: { rounds: 5, requests: 640_000, beforeRounds: 11, scale: 1 },
+  quick: { rounds: 3, requests: 320_000, beforeRounds: 5, scale: 1 },
+  smoke: { rounds: 1, requests: 32_000, beforeRounds: 1, scale: 0.05 },
 };
 
 interface ForwardFlags extends CommonFlags {
@@ -244,6 +272,7 @@ interface ForwardFlags extends CommonFlags {
   pipeline: number[];
   rounds?: number;
   tree?: string;
+  before?: string;
 }
 
 export const forwardCommand = benchmarkCommand("forward", { maxmemory: "2gb", hasTarget: false })
@@ -254,16 +283,22 @@ export const forwardCommand = benchmarkCommand("forward", { maxmemory: "2gb", ha
   .option("--pipeline <depths>", "commands in flight on a connection", counts, [1, 16])
   .option("--rounds <n>", "alternating rounds; medians are reported", count)
   .option("--tree <path>", "measure the nodes of this checkout instead")
+  .option(
+    "--before <checkout>",
+    "compare direct and forwarded commands with those of this checkout",
+  )
   .action(
     exitAfter((flags: ForwardFlags) => {
-      const { rounds, requests } = FORWARD_SIZES[sizeOf(flags)];
-      return forwarding({
+      const { rounds, requests, beforeRounds, scale } = FORWARD_SIZES[sizeOf(flags)];
+      const { before } = flags;
+      const options = {
         ...commonOptions(flags),
         modes: flags.only,
         pipelines: flags.pipeline,
-        rounds: flags.rounds ?? rounds,
+        rounds: flags.rounds ?? (before === undefined ? rounds : beforeRounds),
         requests,
         tree: flags.tree,
-      });
+      };
+      return before === undefined ? forwarding(options) : againstBefore(options, before, scale);
     }),
   );

@@ -25,7 +25,7 @@ export const COPIES = 3;
 export const WRITE_QUORUM = 2;
 const WAIT_MS_MAX = 60_000;
 const POLL_MS = 10;
-const SECRET = "of the benchmark's nodes";
+export const SECRET = "of the benchmark's nodes";
 
 export interface GroupSettings extends Pick<LaunchOptions, "fsync" | "maxmemory"> {
   /** The dkv that the nodes run; by default that of this working tree. */
