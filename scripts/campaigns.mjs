@@ -119,6 +119,15 @@ const CAMPAIGNS = {
     about: "Sidekiq, Celery and BullMQ through failovers",
     run: () => run("run-campaign.mjs", ["test/workers/main.ts"]),
   },
+  gateway: {
+    about:
+      "those queues and four libraries through a gateway: each command once; needs a JDK, Maven and Go",
+    run() {
+      const faults = ["test/workers/main.ts", "--gateway", "--handovers", "0", "--silences", "5"];
+      run("run-campaign.mjs", [...faults, "--kills", "5"]);
+      run("run-campaign.mjs", [...faults, "--kills", "20", "--tuned"]);
+    },
+  },
 };
 
 const USAGE = `Usage: npm run test:campaigns [-- <name>…]

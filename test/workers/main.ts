@@ -3,6 +3,9 @@
  *
  *     producer, worker ── WireTap ── HAProxy with docker/haproxy.cfg ── three nodes ── ZooKeeper
  *
+ * With --gateway, `dkv gateway` takes HAProxy's place, and four client libraries count beside the queues (counters.ts). Then every job
+ * has to run once, and every count be exact. Only a library whose default timeout has ended a request is excused, and named.
+ *
  * The queues run at the same time, each in a database of its own. verdict.ts explains the jobs that did not run exactly once.
  */
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
@@ -19,6 +22,7 @@ import {
   until,
 } from "../support/dkv-cluster.ts";
 import { freePort } from "../support/ports.ts";
+import { Counter, counterPrograms } from "./counters.ts";
 import { Packages } from "./packages.ts";
 import { queueKinds, RunningQueue } from "./queues.ts";
 import { ListHistory, storedJobs } from "./stored-jobs.ts";
@@ -33,6 +37,8 @@ const CALM_MS = 2000;
 const HANDOVER_MS_MAX = 20_000;
 /** More jobs than a worker can have fetched before a fault. */
 const JOBS_OF_PROGRESS = 50;
+/** More rounds of a counter than can have begun before a fault. */
+const ROUNDS_OF_PROGRESS = 3;
 /** The longest wait for the next job at the end. BullMQ returns a job to its queue after two checks of 30 s each. */
 const DRAIN_MS_MAX = 100_000;
 
@@ -42,6 +48,12 @@ const flags = new Command("npm run workers --")
   )
   .option("--kills <count>", "kills of the writer", integerArgument(0, 1000), 5)
   .option("--handovers <count>", "planned handovers", integerArgument(0, 1000), 5)
+  .option("--silences <count>", "times that the writer is frozen", integerArgument(0, 1000), 0)
+  .option(
+    "--gateway",
+    "through a gateway, with ioredis, redis-py, go-redis and Lettuce; needs a JDK, Maven and Go",
+  )
+  .option("--tuned", "with the timeouts that docs/clients.md advises, in place of the defaults")
   .option("--pause <ms>", "pause of each producer between two jobs", integerArgument(0, 1000), 30)
   .option("--packages <dir>", "where HAProxy and the queues are installed", "data/workers")
   .option("--install", "install them, and end")
@@ -54,6 +66,9 @@ const flags = new Command("npm run workers --")
   .opts<{
     kills: number;
     handovers: number;
+    silences: number;
+    gateway?: true;
+    tuned?: true;
     pause: number;
     packages: string;
     install?: true;
@@ -74,14 +89,48 @@ function tally(words: readonly string[]): [string, number][] {
   return [...Map.groupBy(words, (word) => word)].map(([word, all]) => [word, all.length]);
 }
 
+function wireLines({ errors, abandoned, cutCount }: WireTap): string[] {
+  const waits = abandoned.map(
+    ({ name, waitedMs }) => `${name} after ${(waitedMs / 1000).toFixed(1)} s`,
+  );
+  return [
+    `error replies: ${counted(errors)}`,
+    `connections ended by dkv or its proxy: ${cutCount}`,
+    `requests given up by the library: ${counted(tally(waits))}`,
+  ];
+}
+
+/** Returns true if a library has got what a gateway promises. A request that it has given up is outside that promise. */
+function keepsPromise({ abandoned, cutCount }: WireTap, faultCount: number): boolean {
+  if (cutCount > 0) return false;
+  return abandoned.length === 0 ? faultCount === 0 : !flags.tuned;
+}
+
+/** Prints what a library has counted. Returns true if it has passed. */
+function reportCounter({ library, tap, rounds, failures, client }: Counter): boolean {
+  const lines = [
+    `rounds of single commands, a pipeline and transactions: ${rounds}`,
+    `errors raised: ${counted(tally(failures))}`,
+    ...wireLines(tap),
+    `wrong counts: ${client.faults.size}`,
+    ...client.faults,
+  ];
+  console.log(`\n${library}\n${lines.map((line) => `  ${line}`).join("\n")}`);
+  return keepsPromise(tap, failures.length + client.faults.size);
+}
+
 class Campaign {
   readonly #cluster: DkvCluster;
-  readonly #port = freePort();
+  #port = freePort();
+  readonly #counters: Counter[] = [];
+  /** For each kind of fault, the longest wait of a command through each such fault. */
+  readonly #pausesMs = { kill: [] as number[], silence: [] as number[] };
   readonly #queues = new Map<RunningQueue, WireTap>();
   readonly #history: ListHistory;
   readonly #packages: Packages;
   readonly #directory: string;
   #haproxy: LocalProcess | undefined;
+  #gateway: ClusterProcess | undefined;
 
   constructor(cluster: DkvCluster, packages: Packages, directory: string) {
     this.#cluster = cluster;
@@ -92,18 +141,26 @@ class Campaign {
 
   /** Returns true if the campaign has passed. */
   async run(): Promise<boolean> {
-    await this.#startHaproxy();
+    await (flags.gateway ? this.#startGateway() : this.#startHaproxy());
     this.#startQueues();
     await this.#untilAllWork();
-    for (let round = 1; round <= Math.max(flags.kills, flags.handovers); round++) {
+    for (let round = 1; round <= Math.max(flags.kills, flags.handovers, flags.silences); round++) {
       if (round <= flags.kills) await this.#kill(round);
       if (round <= flags.handovers) await this.#handOver(round);
+      if (round <= flags.silences) await this.#silence(round);
     }
+    for (const counter of this.#counters) await counter.finish();
     await this.#drain();
     this.#history.read((await this.#writer()).directory);
     let hasPassed = true;
     for (const [queue, tap] of this.#queues)
       hasPassed = (await this.#report(queue, tap)) && hasPassed;
+    for (const counter of this.#counters) hasPassed = reportCounter(counter) && hasPassed;
+    for (const [fault, all] of Object.entries(this.#pausesMs))
+      if (all.length > 0)
+        console.log(
+          `\nlongest wait in each ${fault}, in ms: ${all.toSorted((a, b) => a - b).join(" ")}`,
+        );
     return hasPassed;
   }
 
@@ -112,8 +169,9 @@ class Campaign {
       await queue.kill();
       tap.close();
     }
+    for (const counter of this.#counters) counter.kill();
     await this.#haproxy?.kill();
-    for (const { port, output } of this.#cluster.nodes)
+    for (const { port, output } of [...this.#cluster.nodes, ...this.#cluster.gateways])
       writeFileSync(join(this.#directory, `node-${port}.log`), output);
     await this.#cluster.stop();
   }
@@ -133,12 +191,22 @@ class Campaign {
     await this.#untilAddressLeadsTo(await this.#writer());
   }
 
+  async #startGateway(): Promise<void> {
+    const programs = counterPrograms(this.#packages, this.#directory);
+    const gateway = await this.#cluster.addGateway();
+    this.#gateway = gateway;
+    this.#port = gateway.port;
+    for (const [library, program] of programs)
+      this.#counters.push(new Counter(library, program, this.#port, flags.tuned === true));
+  }
+
   #startQueues(): void {
     for (const kind of queueKinds(this.#packages)) {
       const tap = new WireTap(this.#port);
       const queue = new RunningQueue(kind, tap.ports, this.#directory, {
         ...this.#packages.environment(),
         QUEUE_PAUSE_MS: `${flags.pause}`,
+        ...(flags.tuned && { QUEUE_TUNED: "1" }),
       });
       this.#queues.set(queue, tap);
     }
@@ -160,6 +228,7 @@ class Campaign {
   }
 
   async #untilAddressLeadsTo(node: ClusterProcess): Promise<void> {
+    if (this.#gateway !== undefined) return;
     await until("HAProxy sends new connections to the writer", async () => {
       const asked = Array.from({ length: 3 }, () => askAll(this.#port, [["INFO", "server"]]));
       return (await Promise.all(asked)).every((info) =>
@@ -168,10 +237,13 @@ class Campaign {
     });
   }
 
-  /** Waits until each queue has enqueued and run some more jobs. */
+  /** Waits until each queue has enqueued and run some more jobs, and each counter has advanced. */
   async #untilAllWork(): Promise<void> {
     const queues = [...this.#queues.keys()];
     const before = queues.map((queue) => queue.notes());
+    const rounds = new Map(this.#counters.map((counter) => [counter, counter.rounds]));
+    const stuck = () =>
+      this.#counters.filter((it) => it.rounds - rounds.get(it)! < ROUNDS_OF_PROGRESS);
     const works = (queue: RunningQueue, at: number) => {
       queue.supervise();
       if (!queue.isProducing) throw new Error(`the producer of ${queue.kind.name} has ended`);
@@ -183,9 +255,10 @@ class Campaign {
       "all queues work",
       async () => {
         await Bun.sleep(POLL_MS);
-        return queues.map(works).every(Boolean);
+        return queues.map(works).every(Boolean) && stuck().length === 0;
       },
-      () => `not ${queues.filter((queue, at) => !works(queue, at)).map(({ kind }) => kind.name)}`,
+      () =>
+        `not ${queues.filter((queue, at) => !works(queue, at)).map(({ kind }) => kind.name)} ${stuck().map(({ library, failures }) => `${library}: ${failures.at(-1)}`)}`,
     );
   }
 
@@ -194,8 +267,31 @@ class Campaign {
     await writer.kill();
     say(`kill ${round}: the writer at ${writer.port} is dead`);
     await this.#untilAllWork();
-    say("all queues work again");
+    this.#notePause("kill");
     writer.launch();
+  }
+
+  /** The writer's connections stay open, and it answers nothing, as after a loss of power or of the network. */
+  async #silence(round: number): Promise<void> {
+    const writer = await this.#calmWriter();
+    writer.signal("SIGSTOP");
+    say(`silence ${round}: the writer at ${writer.port} is frozen`);
+    await this.#untilAllWork();
+    this.#notePause("silence");
+    writer.signal("SIGCONT");
+    await until("it has stepped down", async () =>
+      `${await writer.ask("ROLE")}`.startsWith("slave"),
+    );
+  }
+
+  get #taps(): WireTap[] {
+    return [...this.#queues.values(), ...this.#counters.map(({ tap }) => tap)];
+  }
+
+  #notePause(fault: "kill" | "silence"): void {
+    const ms = Math.max(...this.#taps.map(({ waitMsMax }) => waitMsMax));
+    this.#pausesMs[fault].push(ms);
+    say(`all work again; a command has waited up to ${ms} ms`);
   }
 
   async #handOver(round: number): Promise<void> {
@@ -221,6 +317,7 @@ class Campaign {
     await this.#untilAddressLeadsTo(writer);
     this.#history.read(writer.directory);
     await Bun.sleep(CALM_MS);
+    for (const tap of this.#taps) tap.waitMsMax = 0;
     return writer;
   }
 
@@ -262,7 +359,7 @@ class Campaign {
     const lines = [
       `jobs enqueued and answered: ${notes.answered.length}`,
       `errors raised to the producer: ${counted(tally(notes.failures))}`,
-      `error replies: ${counted(tap.errors)}`,
+      ...wireLines(tap),
       `BRPOP without a reply: ${tap.unansweredPops.length}`,
       `not run exactly once: ${counted(tally(findings.map(({ reason }) => reason)))}`,
       ...findings.map(({ job, reason, detail }) => `  ${job} ${reason} (${detail})`),
@@ -270,9 +367,9 @@ class Campaign {
       ...queue.exits,
     ];
     console.log(`\n${name}\n${lines.map((line) => `  ${line}`).join("\n")}`);
-    return (
-      queue.exits.length === 0 && !findings.some(({ reason }) => FAULTS_OF_DKV.includes(reason))
-    );
+    if (queue.exits.length > 0 || findings.some(({ reason }) => FAULTS_OF_DKV.includes(reason)))
+      return false;
+    return !flags.gateway || keepsPromise(tap, findings.length + notes.failures.length);
   }
 }
 

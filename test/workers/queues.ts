@@ -4,6 +4,7 @@
  *     QUEUE_URL        the one address, with a database
  *     QUEUE_NOTES      the file to which they append `answered JOB`, `failed JOB ERROR` and `ran JOB`
  *     QUEUE_PAUSE_MS   the producer's pause between two jobs
+ *     QUEUE_TUNED      if set, the timeouts are those that docs/clients.md advises
  *     QUEUE_STOP       a file; the producer ends when it exists
  *
  * A job is its name, such as job-0000001, which is readable on the wire and in dkv's log.

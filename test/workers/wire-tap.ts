@@ -1,5 +1,5 @@
 /**
- * A proxy between one queue's programs and HAProxy. It changes no byte, and records what became of each job on the wire.
+ * A proxy between one library's programs and the cluster's address. It changes no byte, and records what became of each job on the wire.
  */
 import { connect, createServer, type Server, type Socket } from "node:net";
 import { ReplySplitter } from "../../src/resp/reply-splitter.ts";
@@ -10,6 +10,7 @@ const COMMAND_NAME = /^\*\d+\r\n\$\d+\r\n(\w+)/;
 const PUSHES = new Set(["LPUSH", "RPUSH", "EVAL", "EVALSHA"]);
 /** Commands by which they fetch one. */
 const FETCHES = new Set(["BRPOP", "EVAL", "EVALSHA"]);
+const BLOCKING = new Set(["BRPOP", "BZPOPMIN"]);
 const NIL = /^(\*-1|_)\r\n/;
 
 /** A BRPOP, until its reply or the end of its connection. Times are milliseconds since the epoch. */
@@ -54,6 +55,12 @@ export class WireTap implements Wire {
   readonly unansweredPops: Pop[] = [];
   /** The error replies by their beginning. */
   readonly errors = new Map<string, number>();
+  /** The oldest unanswered command of each connection that the library has ended, with the time for which it had waited. */
+  readonly abandoned: { readonly name: string; readonly waitedMs: number }[] = [];
+  /** Connections that the other side has ended. */
+  cutCount = 0;
+  /** The longest wait for the reply to a command that does not block. Its reader may reset it. */
+  waitMsMax = 0;
   readonly #servers: Server[];
 
   constructor(targetPort: number) {
@@ -77,6 +84,28 @@ export class WireTap implements Wire {
       if (!this.firstPops.has(job)) this.firstPops.set(job, { sentMs, endedMs: Date.now() });
   }
 
+  #watchEnd(
+    client: Socket,
+    server: Socket,
+    waiting: readonly { name: string; sentMs: number }[],
+  ): void {
+    let hasEnded = false;
+    const onEnd = (socket: Socket) => {
+      if (hasEnded) return;
+      hasEnded = true;
+      const [oldest] = waiting;
+      if (socket === server) this.cutCount++;
+      else if (oldest !== undefined)
+        this.abandoned.push({ name: oldest.name, waitedMs: Date.now() - oldest.sentMs });
+    };
+    // This runs after the request has been read.
+    client.on("data", () => {
+      hasEnded ||= waiting.at(-1)?.name === "QUIT";
+    });
+    for (const socket of [client, server])
+      for (const event of ["end", "error"]) socket.on(event, () => onEnd(socket));
+  }
+
   #relay(client: Socket, server: Socket, pushes: Map<string, number>): void {
     const waiting: { name: string; sentMs: number; queued: Buffer[] }[] = [];
     /** The pushes since the last MULTI. */
@@ -93,6 +122,8 @@ export class WireTap implements Wire {
       // Celery's events and heartbeats are messages to subscribers, which answer no request.
       const request = waiting.shift();
       if (request === undefined) return;
+      if (!BLOCKING.has(request.name))
+        this.waitMsMax = Math.max(this.waitMsMax, Date.now() - request.sentMs);
       if (request.name === "EXEC" && NIL.test(reply.toString("latin1", 0, 5)))
         for (const push of request.queued) count(pushes, push, -1);
       if (FETCHES.has(request.name)) count(this.deliveries, reply);
@@ -100,6 +131,7 @@ export class WireTap implements Wire {
       const error = /^-([^\r]+)/.exec(reply.toString("latin1", 0, 60))?.[1];
       if (error !== undefined) this.errors.set(error, (this.errors.get(error) ?? 0) + 1);
     });
+    this.#watchEnd(client, server, waiting);
     client.pipe(server).pipe(client);
     client.on("error", () => server.destroy());
     server.on("error", () => client.destroy());

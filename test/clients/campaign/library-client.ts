@@ -28,7 +28,7 @@ export class LibraryClient {
   /** The highest value that was seen of each counter. */
   readonly #seen = new Map<string, number>();
 
-  /** `way` is single, sentinel or cluster. */
+  /** `way` is single, gateway, sentinel or cluster. */
   constructor(driver: Driver, library: string, way: string, isTuned: boolean) {
     this.#driver = driver;
     this.#words = [library, way, isTuned ? "tuned" : "defaults"];
@@ -71,8 +71,8 @@ export class LibraryClient {
     const seen = [...this.#seen];
     const values = await read(seen.map(([key]) => key));
     for (const [at, [key, least]] of seen.entries())
-      if (!(Number(values[at]) >= least))
-        this.faults.add(`${key} ends as ${values[at]}, below ${least}`);
+      if (!(Number(values[at]) >= least) || (this.isExact && Number(values[at]) > least))
+        this.faults.add(`${key} ends as ${values[at]} instead of ${least}`);
   }
 
   #call(verb: string, ...words: string[]): Promise<string[]> {

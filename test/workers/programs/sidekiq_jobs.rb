@@ -1,8 +1,10 @@
 # Sidekiq with its defaults. Its process loads this file as the worker; run by Ruby, the file is the producer. See queues.ts.
 require "sidekiq"
 
-Sidekiq.configure_server { |config| config.redis = { url: ENV.fetch("QUEUE_URL") } }
-Sidekiq.configure_client { |config| config.redis = { url: ENV.fetch("QUEUE_URL") } }
+REDIS = { url: ENV.fetch("QUEUE_URL") }
+REDIS[:network_timeout] = 35 if ENV.key?("QUEUE_TUNED")
+Sidekiq.configure_server { |config| config.redis = REDIS.dup }
+Sidekiq.configure_client { |config| config.redis = REDIS.dup }
 
 def note(line) = File.write(ENV.fetch("QUEUE_NOTES"), "#{line}\n", mode: "a")
 

@@ -14,6 +14,12 @@ func openGoRedis(way string, isTuned bool, nodes []string) subject {
 	switch way {
 	case "single":
 		return goRedis{redis.NewClient(&redis.Options{Addr: nodes[0]})}
+	case "gateway":
+		options := redis.Options{Addr: nodes[0]}
+		if isTuned {
+			options.ReadTimeout = 35 * time.Second
+		}
+		return goRedis{redis.NewClient(&options)}
 	case "sentinel":
 		return goRedis{redis.NewFailoverClient(&redis.FailoverOptions{MasterName: master, SentinelAddrs: nodes})}
 	}

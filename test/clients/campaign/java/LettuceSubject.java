@@ -31,7 +31,7 @@ final class LettuceSubject implements Driver.Subject {
             };
             return;
         }
-        var client = RedisClient.create(way.equals("single") ? RedisURI.create(Driver.HOST, ports.get(0)) : sentinels(ports));
+        var client = RedisClient.create(way.equals("sentinel") ? sentinels(ports) : RedisURI.create(Driver.HOST, ports.get(0)));
         var connection = client.connect();
         commands = connection.sync();
         pipelined = connection.async();
