@@ -25,7 +25,8 @@ class LinkedSet extends LargeCluster {
   readonly b: Machine;
   readonly c: Machine;
 
-  constructor() {
+  /** The nodes announce `version`, if it is given. */
+  constructor(version?: string) {
     super(1, 1);
     this.storeOptions = { segmentBytes: 1 << 20, segmentPoolBytes: 3 << 20, unitBytesMax: 1 << 20 };
     this.onStarted = (node, life, port) => {
@@ -38,7 +39,9 @@ class LinkedSet extends LargeCluster {
       const way = new GivingWay({ ...parts, port, logger, lossMs });
       this.#parts.set(node, { way, port, trial: new CommitTrial({ ...parts, links: way.links }) });
     };
-    this.add(3);
+    this.add(3, (machine) => {
+      if (version !== undefined) machine.version = version;
+    });
     this.runUntil("a writer", () => this.isServedBy(1));
     this.runFor(1500);
     this.a = this.writer!;
@@ -261,13 +264,16 @@ describe("trials", () => {
   });
 
   test("send nothing to an older node, and count on it for nothing", () => {
-    const set = new LinkedSet();
+    // A set that today's version has formed is finalized, and would send that node no frames.
+    const set = new LinkedSet("0.12.0");
     set.switchOff(set.c);
     set.c.version = "0.11.0";
     set.c.process.boot();
     set.runUntil("its start", () => set.c.node?.member?.hearsWriter === true);
     const { way, port } = set.partsOf(set.c);
     way.stop();
+    // Its own first trials are still answered.
+    set.runFor(PATIENCE_MS);
     const refuse = () => expect.unreachable("a message that an older node does not know");
     port.receiver = { onLong: refuse, onReport: refuse, onConnected: () => undefined };
     set.resultOf("the trials", set.partsOf(set.a).way.links.tryAll());
