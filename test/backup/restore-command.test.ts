@@ -112,7 +112,44 @@ test("a restore that continues keeps its moment, though '-1h' means another one 
   expect(await ask(scene.path("stopped"), "GET key")).toEqual(["first"]);
 });
 
+test("a plan of --dry-run restores its set without ZooKeeper, and --no-hold writes nothing", async () => {
+  const listing = () =>
+    [...new Bun.Glob("**/*").scanSync({ cwd: BACKUP, onlyFiles: false })].map(
+      (name) => `${name} ${fs.statSync(`${BACKUP}/${name}`, { bigint: true }).mtimeNs}`,
+    );
+  const before = listing();
+  const dry = ["--cluster", "--dry-run", "--no-hold", "--at", `${firstMs}`];
+  expect((await restoreHere(dry)).output).toContain(`plain cluster at ${momentText(firstMs)}`);
+  const { output } = await restoreHere([...dry, "--json"]);
+  const { clusterId, plan } = JSON.parse(output);
+  fs.writeFileSync(scene.path("plan.json"), output);
+  const argv = [
+    "--cluster",
+    "--no-hold",
+    "--plan",
+    scene.path("plan.json"),
+    "--dir",
+    scene.path("set"),
+  ];
+  expect((await restoreHere(argv)).output).toEndWith("/set, 2 keys\n");
+  expect(fs.readFileSync(scene.path("set/RESTORED_SET"), "utf8")).toContain(clusterId);
+  expect(await restoreHere(argv)).toMatchObject({ status: 0, errors: "" });
+  expect(listing()).toEqual(before);
+
+  const listed = await restoreHere([...dry, "--json", "--history", `gone,${plan.history}`]);
+  expect(JSON.parse(listed.output).plan).toEqual(plan);
+  // Without a moment only the first counts: a later one would silently lack its writes.
+  const newest = await restoreHere(["--cluster", "-n", "--history", `gone,${plan.history}`]);
+  expect(newest.errors).toContain("has no history gone");
+});
+
 test.each([
+  [["--cluster", "--dry-run"], 2, "cannot be used with"],
+  [["--cluster", "--json"], 2, "--json needs --dry-run"],
+  [["--plan", "plan.json"], 2, "add --cluster"],
+  [["--cluster", "--plan", "plan.json", "--at", "now"], 2, "cannot be used with"],
+  [["--cluster", "--plan", scene.path("original.log")], 1, "is no plan"],
+  [["--cluster", "--plan", scene.path("absent")], 1, "cannot be read (ENOENT)"],
   [["--at", "01/02/2026 14:00"], 2, "which is the day"],
   [["--at", "now", "--before-flush"], 2, "cannot be used with"],
   [["--at", "2020-01-01T00:00Z"], 1, "The nearest moment is --at"],

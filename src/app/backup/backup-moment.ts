@@ -36,6 +36,8 @@ export interface MomentFlags extends RepositoryFlags {
   readonly beforeFlush?: boolean | undefined;
   readonly history?: string | undefined;
   readonly line?: string | undefined;
+  /** False: nothing is written to the repository. */
+  readonly hold?: boolean | undefined;
 }
 
 export interface MomentEnvironment {
@@ -76,7 +78,7 @@ export function addMomentOptions(command: Command): Command {
     )
     .option(
       "--history <id>",
-      "the history, or the start of its id, if the repository has several: dkv backup list shows them",
+      "the history, or the start of its id, if the repository has several: dkv backup list shows them. With commas: the first that has the moment",
     )
     .option(
       "--line <names>",
@@ -139,13 +141,14 @@ export async function withHeldBackup<T>(
   try {
     const repository = await openRepository(objects);
     const id = await chooseHistory(repository, flags.history, wish);
-    const hold = await holdHistory(repository, id, environment.clock);
-    if (!hold.isHeld)
+    const hold =
+      flags.hold === false ? undefined : await holdHistory(repository, id, environment.clock);
+    if (hold?.isHeld === false)
       note("the repository cannot be written, so a prune meanwhile may remove what is being read");
     try {
       return await action({ repository, history: await repository.history(id) });
     } finally {
-      await hold.release();
+      await hold?.release();
     }
   } finally {
     objects.close();

@@ -1,23 +1,46 @@
 /** The options of `dkv restore --cluster`, and the connection to the ZooKeeper that they name. */
-import { type Command, InvalidArgumentError } from "commander";
+import { type Command, InvalidArgumentError, Option } from "commander";
 import { StartupError } from "../../base/errors.ts";
 import { shellWord } from "../../base/text/typed-words.ts";
 import type { ZookeeperCoordinator } from "../../cluster/coordination/zookeeper-coordinator.ts";
 import type { Config } from "../../config/config.ts";
 import { loadToolConfig, withToolSession } from "../node/open-coordinator.ts";
 import type { MomentEnvironment } from "./backup-moment.ts";
-import type { CopiesWish } from "./restore-cluster.ts";
+import type { CopiesWish } from "./fixed-restore.ts";
 
 /** As for the directive replication-factor. */
 const COPIES_MAX = 32;
 const SETS_MAX = 1024;
-const NEEDS_CLUSTER = ["zookeeper", "config", "set", "replicationFactor", "writeQuorum"] as const;
+const NEEDS_CLUSTER = [
+  "zookeeper",
+  "config",
+  "set",
+  "replicationFactor",
+  "writeQuorum",
+  "dryRun",
+  "json",
+  "plan",
+] as const;
+
+/** A plan has the choices of these options. */
+const PLANNED = [
+  "at",
+  "beforeFlush",
+  "history",
+  "line",
+  "users",
+  "replicationFactor",
+  "writeQuorum",
+];
 
 export interface ClusterFlags extends CopiesWish {
   readonly cluster: boolean;
   readonly zookeeper?: string | undefined;
   readonly config?: string | undefined;
   readonly set?: number | undefined;
+  readonly dryRun?: boolean | undefined;
+  readonly json?: boolean | undefined;
+  readonly plan?: string | undefined;
 }
 
 export const CLUSTER_HELP = `
@@ -25,6 +48,8 @@ Clusters:
   Without --cluster, all replica sets go into one server. With it they become a new cluster of as many sets, under a new path in ZooKeeper.
   The first call fixes the moment there, and prints the next steps. Then one call with --set and --dir restores each set, on the machine
   of its first node. The other nodes start with empty directories. Every call may be repeated. A server's backup becomes a plain set.
+  To restore the sets before ZooKeeper runs, save the output of --dry-run --json, and give that file to each call as --plan.
+  A call with --dir then needs no ZooKeeper, and one call without --dir makes the cluster there.
 `;
 
 function wholeNumber(max: number): (text: string) => number {
@@ -59,6 +84,18 @@ export function addClusterOptions(command: Command): Command {
       "--write-quorum <n>",
       "the copies that hold a write before it is answered (default: as in the backup, or a majority of other copies)",
       wholeNumber(COPIES_MAX),
+    )
+    .addOption(
+      new Option("-n, --dry-run", "print the moment and the sets, and restore nothing").conflicts([
+        "dir",
+        "plan",
+      ]),
+    )
+    .option("--json", "with --dry-run: print them as a plan for --plan")
+    .addOption(
+      new Option("--plan <file>", "the output of --dry-run --json, in place of a moment").conflicts(
+        PLANNED,
+      ),
     );
 }
 
@@ -66,6 +103,8 @@ export function addClusterOptions(command: Command): Command {
 export function clusterUsageProblem(
   flags: ClusterFlags & { readonly dir?: string | undefined },
 ): string | undefined {
+  if (flags.cluster && flags.json === true && flags.dryRun !== true)
+    return "--json needs --dry-run";
   if (flags.cluster)
     return flags.set !== undefined && flags.dir === undefined
       ? "--set needs --dir: name the directory of that set's first node"
@@ -95,18 +134,7 @@ export async function withCoordinator<T>(
 
 /** Returns the command that restores a set of the same plan, up to `--set`. */
 export function repeatedCommand(command: string, program: Command): string {
-  const chosenOnce = [
-    "at",
-    "beforeFlush",
-    "history",
-    "line",
-    "users",
-    "replicationFactor",
-    "writeQuorum",
-    "set",
-    "dir",
-    "quiet",
-  ];
+  const chosenOnce = [...PLANNED, "set", "dir", "quiet"];
   const words = program.options.flatMap((option) => {
     const name = option.attributeName();
     if (program.getOptionValueSource(name) !== "cli" || chosenOnce.includes(name)) return [];

@@ -6,17 +6,11 @@
  *
  * Every call may be repeated, and prints what is left to do.
  */
-import { z } from "zod";
-import { chainTo } from "../../backup/repository/catalog.ts";
-import type { BackupLayout } from "../../backup/repository/documents.ts";
-import type { Repository } from "../../backup/repository/repository.ts";
-import { type ClusterPlan, latestMsOf } from "../../backup/restore/cluster-plan.ts";
 import { momentText } from "../../backup/restore/moment-text.ts";
 import { RestoreError } from "../../backup/restore/restore-error.ts";
-import { countKeys } from "../../backup/restore/restored-store.ts";
 import { slotCount } from "../../base/slots/slot-ranges.ts";
 import { counted, countText } from "../../base/text/figures.ts";
-import { type Coordinator, DOCUMENT_BYTES_MAX } from "../../cluster/coordination/coordinator.ts";
+import type { Coordinator } from "../../cluster/coordination/coordinator.ts";
 import {
   CLUSTER_PATH,
   FOLDER_PATHS,
@@ -29,64 +23,27 @@ import {
   isAwaitingData,
   makeRestoredCluster,
   type RestoredCluster,
-  type RestoredShape,
   readRestoredCluster,
 } from "../../cluster/formation/restored-cluster.ts";
-import { readRestoredSetNote, writeRestoredSetNote } from "../../cluster/formation/restored-set.ts";
 import { setIdOf } from "../../cluster/formation/retired-set.ts";
-import { FRAME_BYTES_MAX } from "../../cluster/member/frame-shipper.ts";
-import { RESTORED_FILE } from "../../store/directory/layout.ts";
-import { restoreCutSet, type SetsRestore } from "./restore-sets.ts";
+import {
+  type CopiesWish,
+  type FixedRestore,
+  type FixingParts,
+  type RecordedPlan,
+  recordSchema,
+  setNumberOf,
+  shapeOf,
+} from "./fixed-restore.ts";
 
-const ID_BYTES = 20;
-/** For the backup of a server by itself: the defaults of the directives. */
-const DEFAULT_COPIES = { replicationFactor: 3, writeQuorum: 2 };
 const NO_AUTH =
   "This call has no zookeeper-auth. If the nodes have that directive, repeat it with --config, or set DKV_ZOOKEEPER_AUTH.";
 
-const count = z.int().min(0);
-const recordSchema = z.object({
-  format: z.literal(1),
-  repository: z.string(),
-  /** The options that chose the moment, as they were typed. */
-  request: z.string(),
-  history: z.string(),
-  momentMs: z.number(),
-  mode: z.enum(["plain", "sharded"]),
-  slotHash: z.enum(["crc32", "crc16"]),
-  databases: count.optional(),
-  hasUsers: z.boolean(),
-  sets: z.array(
-    z.object({
-      point: z.object({
-        history: z.string(),
-        set: z.string(),
-        line: z.string(),
-        index: count,
-        timeMs: z.number().optional(),
-      }),
-      slots: z.array(z.object({ start: count, end: count })).readonly(),
-      replicationFactor: count,
-      writeQuorum: count,
-    }),
-  ),
-});
-
-/** The content of the document /restore. */
-type RecordedPlan = z.infer<typeof recordSchema>;
-
-export interface CopiesWish {
-  readonly replicationFactor?: number | undefined;
-  readonly writeQuorum?: number | undefined;
-}
-
-export interface ClusterRestoreParts extends SetsRestore {
+export interface ClusterRestoreParts extends FixingParts {
   readonly coordinator: ZookeeperCoordinator;
   /** True if the coordinator has zookeeper-auth. */
   readonly hasAuth: boolean;
   readonly history: string;
-  /** Empty if no option chose a moment. */
-  readonly request: string;
 }
 
 interface DoneSet {
@@ -106,15 +63,18 @@ export class ClusterRestore {
     this.plan = parsePlan(plan);
   }
 
-  /** Takes the plan that ZooKeeper has, or records that of `cut`. Throws RestoreError if the recorded one is not what is asked for. */
+  get fixed(): FixedRestore {
+    return { clusterId: this.#clusterId, plan: this.plan };
+  }
+
+  /** Takes the plan that ZooKeeper has, or records that of `fix`. Throws RestoreError if the recorded one is not what is asked for. */
   static async open(
     parts: ClusterRestoreParts,
     copies: CopiesWish,
-    cut: () => Promise<ClusterPlan>,
+    fix: () => Promise<FixedRestore>,
   ): Promise<ClusterRestore> {
     const cluster =
-      (await readRestoredCluster(parts.coordinator)) ??
-      (await makeCluster(parts, await cut(), copies));
+      (await readRestoredCluster(parts.coordinator)) ?? (await makeCluster(parts, await fix()));
     const restore = new ClusterRestore(parts, cluster);
     restore.#requireSame(copies);
     if (parts.hasAuth) await restore.#protect();
@@ -123,42 +83,12 @@ export class ClusterRestore {
 
   /** Returns the number of the set to restore, from 1. Throws RestoreError unless there is such a set, and it waits for its data. */
   async chooseSet(given: number | undefined): Promise<number> {
-    const { length } = this.plan.sets;
-    const number = given ?? 1;
-    if (number > length || (given === undefined && length > 1))
-      throw new RestoreError(
-        `the cluster has ${length === 1 ? "one replica set" : `${length} replica sets`}: give --set a number from 1 to ${length}`,
-      );
+    const number = setNumberOf(this.plan, given);
     if (!(await isAwaitingData(this.#parts.coordinator, this.#clusterId, number - 1)))
       throw new RestoreError(
         `set ${number} has its data already. Start further nodes with empty directories, or restore again under a new path in ZooKeeper`,
       );
     return number;
-  }
-
-  /** Returns the number of the set's keys, or undefined if the directory has that set already. Throws RestoreError. */
-  async restoreSet(number: number, directory: string): Promise<number | undefined> {
-    const { fileSystem, repository } = this.#parts;
-    const clusterId = this.#clusterId;
-    const set = this.plan.sets[number - 1]!;
-    const setId = setIdOf(clusterId, number - 1);
-    if (
-      fileSystem.exists(`${directory}/${RESTORED_FILE}`) &&
-      readRestoredSetNote(fileSystem, directory)?.setId === setId
-    )
-      return undefined;
-    const nodeId = newId(repository);
-    let keyCount = 0;
-    // The users are in ZooKeeper.
-    await restoreCutSet({ ...this.#parts, skipsUsers: true, request: setId }, set, {
-      directory,
-      name: `set ${number}`,
-      use: async (store) => {
-        keyCount = await countKeys(store);
-        await writeRestoredSetNote(fileSystem, directory, { nodeId, clusterId, setId });
-      },
-    });
-    return keyCount;
   }
 
   /**
@@ -268,7 +198,7 @@ export async function recordedHistory(coordinator: Coordinator): Promise<string 
   return cluster && parsePlan(cluster.plan).history;
 }
 
-function doneText({ directory, keyCount }: DoneSet): string {
+export function doneText({ directory, keyCount }: DoneSet): string {
   return `restored into ${directory}${keyCount === undefined ? "" : `, ${counted(keyCount, "key")}`}`;
 }
 
@@ -283,86 +213,11 @@ function parsePlan(data: Uint8Array): RecordedPlan {
   }
 }
 
-function newId(repository: Repository): string {
-  return Buffer.from(repository.random(ID_BYTES)).toString("hex");
-}
-
 async function makeCluster(
-  parts: ClusterRestoreParts,
-  plan: ClusterPlan,
-  copies: CopiesWish,
+  { repository, coordinator, clock }: ClusterRestoreParts,
+  { clusterId, plan }: FixedRestore,
 ): Promise<RestoredCluster> {
-  const { repository, coordinator, clock, request } = parts;
-  const { hashSeed, slotHash } = await repository.history(plan.history);
-  const layout = await repository.layoutAt(plan.history, latestMsOf(plan));
-  if (layout === undefined)
-    throw new RestoreError(
-      "the backup does not have the cluster's mode and users yet: restore into one server, without --cluster",
-    );
-  // A layout may be some seconds late. A plain set shows all that a sharded one of all slots has.
-  const mode = layout.mode === "sharded" || plan.sets.length > 1 ? "sharded" : "plain";
-  const sets = plan.sets.map((set) => ({ ...set, ...copiesOf(layout, set.point.set, copies) }));
-  const shape: RestoredShape = {
-    clusterId: newId(repository),
-    hashSeed: { low: hashSeed[0], high: hashSeed[1] },
-    segmentBytes: await segmentBytesOf(repository, plan, layout),
-    slotHash,
-    mode,
-    databases: layout.databases,
-    users: new Map(parts.skipsUsers === true ? [] : layout.users),
-    sets,
-  };
-  const { databases } = shape;
-  const record: RecordedPlan = {
-    format: 1,
-    repository: repository.id,
-    request,
-    history: plan.history,
-    momentMs: plan.momentMs,
-    mode,
-    slotHash,
-    databases,
-    hasUsers: shape.users.size > 0,
-    sets,
-  };
-  const data = Buffer.from(JSON.stringify(record));
-  if (data.length > DOCUMENT_BYTES_MAX)
-    throw new RestoreError(
-      `the plan for ${sets.length} sets does not fit a document of ZooKeeper: restore into one server, without --cluster`,
-    );
-  return await makeRestoredCluster(coordinator, clock, shape, data);
-}
-
-/** A set keeps its copies unless the operator names others. The write quorum of another number of copies is a majority. */
-function copiesOf({ sets }: BackupLayout, setId: string, wish: CopiesWish) {
-  const before = sets.find(({ id }) => id === setId) ?? sets[0];
-  const formerFactor = before?.replicationFactor ?? DEFAULT_COPIES.replicationFactor;
-  const replicationFactor = wish.replicationFactor ?? formerFactor;
-  const formerQuorum = before?.writeQuorum ?? DEFAULT_COPIES.writeQuorum;
-  const writeQuorum =
-    wish.writeQuorum ??
-    (replicationFactor === formerFactor ? formerQuorum : Math.floor(replicationFactor / 2) + 1);
-  if (writeQuorum > replicationFactor)
-    throw new RestoreError(
-      `--write-quorum ${writeQuorum} is more than the ${replicationFactor} copies: lower it, or raise --replication-factor`,
-    );
-  return { replicationFactor, writeQuorum };
-}
-
-/** Each node needs room for the frames of every restored log. */
-async function segmentBytesOf(
-  repository: Repository,
-  { sets }: ClusterPlan,
-  layout: BackupLayout,
-): Promise<number> {
-  let bytes = layout.segmentBytes ?? 0;
-  for (const { point } of bytes === 0 ? sets : [])
-    bytes = Math.max(
-      bytes,
-      (await repository.readBase((await chainTo(repository, point)).base)).segmentBytes,
-    );
-  if (bytes <= FRAME_BYTES_MAX) return bytes;
-  throw new RestoreError(
-    `the backup has log segments of ${bytes} bytes, and a cluster takes at most 64mb: restore into one server, and copy its keys with dkv import`,
-  );
+  const shape = await shapeOf(repository, plan);
+  const data = Buffer.from(JSON.stringify(plan));
+  return await makeRestoredCluster(coordinator, clock, { ...shape, clusterId }, data);
 }

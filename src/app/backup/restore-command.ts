@@ -24,6 +24,7 @@ import { isSeen } from "../../base/disk/whole-files.ts";
 import { CorruptionError, DiskError, StartupError } from "../../base/errors.ts";
 import { MemoryGuard } from "../../base/memory/memory-guard.ts";
 import type { ProcessMemory } from "../../base/memory/process-memory.ts";
+import { slotCount } from "../../base/slots/slot-ranges.ts";
 import { bytesText, countText, durationText } from "../../base/text/figures.ts";
 import { DocumentError } from "../../cluster/coordination/documents.ts";
 import { RESTORED_SET_FILE, RESTORING_FILE, STORE_FOLDERS } from "../../store/directory/layout.ts";
@@ -44,7 +45,16 @@ import {
   wishOf,
   withHeldBackup,
 } from "./backup-moment.ts";
-import { ClusterRestore, recordedHistory } from "./restore-cluster.ts";
+import {
+  bytesOfSets,
+  type FixedRestore,
+  type FixingParts,
+  fixRestore,
+  readFixedRestore,
+  restoreFixedSet,
+  setNumberOf,
+} from "./fixed-restore.ts";
+import { ClusterRestore, doneText, recordedHistory } from "./restore-cluster.ts";
 import {
   addClusterOptions,
   CLUSTER_HELP,
@@ -148,49 +158,92 @@ class RestoreRun {
 
   /** `repeated` is the command for the other sets. */
   async runCluster(repeated: string): Promise<void> {
-    const flags = this.#flags;
-    const environment = this.#environment;
+    const { plan, dir, dryRun } = this.#flags;
+    const wish = wishOf(this.#flags, this.#environment, (text) => this.#note(text));
+    if (dir !== undefined) this.#checkDirectory();
+    const given = plan === undefined ? undefined : readFixedRestore(plan);
+    try {
+      if (dryRun === true) await this.#showPlan(wish);
+      else if (given !== undefined && dir !== undefined) await this.#restorePlannedSet(given);
+      else await this.#runWithZookeeper(wish, given, repeated);
+    } finally {
+      this.#progress?.clear();
+    }
+  }
+
+  #withBackup(
+    history: string | undefined,
+    wish: RestoreWish,
+    action: (parts: FixingParts, history: string) => Promise<void>,
+  ): Promise<void> {
+    const { at = "", beforeFlush, line } = this.#flags;
+    const moment = beforeFlush === true ? "--before-flush" : at;
+    const request = line === undefined ? moment : `${moment} --line ${line}`;
     const note = (text: string): void => this.#note(text);
-    const wish = wishOf(flags, environment, note);
-    if (flags.dir !== undefined) this.#checkDirectory();
-    await withCoordinator(flags, environment, async (coordinator, config) => {
+    const asked = { address: this.#address, flags: { ...this.#flags, history }, wish, note };
+    return withHeldBackup(asked, this.#environment, (backup) =>
+      action({ ...this.#setsRestore(backup), request }, backup.history.id),
+    );
+  }
+
+  async #fix(parts: FixingParts, history: string, wish: RestoreWish): Promise<FixedRestore> {
+    const cut = await planCluster(parts.repository, history, wish, parts.note);
+    return await fixRestore(parts, cut, this.#flags);
+  }
+
+  #showPlan(wish: RestoreWish): Promise<void> {
+    return this.#withBackup(this.#flags.history, wish, async (parts, history) => {
+      const fixed = await this.#fix(parts, history, wish);
+      const { mode, momentMs, sets } = fixed.plan;
+      const tableBytes = await bytesOfSets(parts.repository, fixed.plan);
+      const lines = sets.map(
+        ({ slots, replicationFactor }, at) =>
+          `  set ${at + 1}: ${countText(slotCount(slots))} slots, replication-factor ${replicationFactor}, ${bytesText(tableBytes[at]!)} of tables\n`,
+      );
+      this.#environment.stdout.write(
+        this.#flags.json === true
+          ? `${JSON.stringify({ ...fixed, tableBytes })}\n`
+          : `${mode} cluster at ${momentText(momentMs)}, from history ${history}\n${lines.join("")}`,
+      );
+    });
+  }
+
+  #restorePlannedSet(fixed: FixedRestore): Promise<void> {
+    const set = { number: setNumberOf(fixed.plan, this.#flags.set), directory: this.#directory };
+    return this.#withBackup(fixed.plan.history, {}, async (parts) => {
+      const keyCount = await this.#withLock(() => restoreFixedSet(parts, fixed, set));
+      this.#progress?.clear();
+      if (!this.#flags.quiet)
+        this.#environment.stdout.write(`set ${set.number}: ${doneText({ ...set, keyCount })}\n`);
+    });
+  }
+
+  #runWithZookeeper(wish: RestoreWish, given: FixedRestore | undefined, repeated: string) {
+    const flags = this.#flags;
+    return withCoordinator(flags, this.#environment, async (coordinator, config) => {
       const recorded = await recordedHistory(coordinator);
-      const asked = {
-        address: this.#address,
-        flags: { ...flags, history: flags.history ?? recorded },
-        wish,
-        note,
-      };
-      await withHeldBackup(asked, environment, async (backup) => {
-        const history = backup.history.id;
-        const moment = flags.beforeFlush === true ? "--before-flush" : (flags.at ?? "");
-        const request = flags.line === undefined ? moment : `${moment} --line ${flags.line}`;
-        const parts = {
-          ...this.#setsRestore(backup),
-          coordinator,
-          history,
-          request,
-          hasAuth: config.get("zookeeper-auth") !== "",
-        };
-        const restore = await ClusterRestore.open(parts, flags, () =>
-          planCluster(backup.repository, history, wish, note),
+      const named = given?.plan.history ?? flags.history ?? recorded;
+      await this.#withBackup(named, wish, async (parts, history) => {
+        const hasAuth = config.get("zookeeper-auth") !== "";
+        const restore = await ClusterRestore.open(
+          { ...parts, coordinator, history, hasAuth },
+          flags,
+          async () => given ?? (await this.#fix(parts, history, wish)),
         );
+        const { fixed } = restore;
+        if (given !== undefined && given.clusterId !== fixed.clusterId)
+          throw new RestoreError("ZooKeeper has another restore at this path: name a new path");
         const done =
           flags.dir === undefined
             ? undefined
             : { number: await restore.chooseSet(flags.set), directory: this.#directory };
-        const keyCount =
-          done && (await this.#withLock(() => restore.restoreSet(done.number, done.directory)));
+        const keyCount = done && (await this.#withLock(() => restoreFixedSet(parts, fixed, done)));
         this.#progress?.clear();
-        if (!flags.quiet)
-          environment.stdout.write(
-            await restore.report(
-              { restore: repeated, zookeeper: config.get("zookeeper") },
-              done && { ...done, keyCount },
-            ),
-          );
+        if (flags.quiet) return;
+        const words = { restore: repeated, zookeeper: config.get("zookeeper") };
+        this.#environment.stdout.write(await restore.report(words, done && { ...done, keyCount }));
       });
-    }).finally(() => this.#progress?.clear());
+    });
   }
 
   /** Refuses a directory before the repository is asked, and before anything is made. */
@@ -417,6 +470,7 @@ function describeCommand(command: string): Command {
       "--keep-feeds",
       "let the restored server continue the REPLICAOF or the import of that moment (default: end them)",
     )
+    .option("--no-hold", "write nothing to the repository; a prune meanwhile may make it fail")
     .option("-q, --quiet", "print only notes and errors", false)
     .addHelpText(
       "after",

@@ -35,7 +35,7 @@ export interface RestoreWish {
 
 /**
  * Returns the history whose id begins with `start`. Without that, it returns the only one that has the moment: the newest may be
- * that of a drill. Throws RestoreError.
+ * that of a drill. Of several with commas, it returns the first that has the moment, or else the first. Throws RestoreError.
  */
 export async function chooseHistory(
   repository: Repository,
@@ -48,6 +48,15 @@ export async function chooseHistory(
     throw new RestoreError(
       `${address} has no data yet: send BGSAVE to the server that backs up there`,
     );
+  if (start?.includes(",")) {
+    const starts = start
+      .split(",")
+      .map((each) => each.trim())
+      .filter(Boolean);
+    const ids = starts.flatMap((each) => all.filter((id) => id.startsWith(each)));
+    const fitting = atMs === undefined ? undefined : await firstWith(repository, ids, atMs);
+    return fitting ?? (await chooseHistory(repository, starts[0], { atMs }));
+  }
   const named = all.filter((id) => id.startsWith(start ?? ""));
   if (named.length === 1) return named[0]!;
   const read = (part: ListingPart) =>
@@ -67,6 +76,14 @@ export async function chooseHistory(
       : "has several histories, since each server and each restore begins one";
   const lines = histories.map(({ id, spans }) => `\n  --history ${id}   ${extentText(spans)}`);
   throw new RestoreError(`${address} ${problem}. Name one:${lines.join("")}`);
+}
+
+async function firstWith(repository: Repository, ids: readonly string[], atMs: number) {
+  for (const id of ids) {
+    const sets = await readCatalog(repository, id, { fromMs: atMs, untilMs: atMs });
+    if (sets.some(({ spans }) => spanAt(spans, atMs) !== undefined)) return id;
+  }
+  return undefined;
 }
 
 /** `note` gets what the operator should know about the choice. Throws RestoreError. REQUIRES: a hold keeps prune away. */
