@@ -52,6 +52,8 @@ export function toolEnvironment({
       (await import("./machine/check-machine.ts")).checkMachine(folder, system, environment.clock),
     checkZooCfg: async (path, content) =>
       (await import("./machine/zookeeper-settings.ts")).checkZooCfg(path, content, environment),
+    runRescueStep: async (request, scratch) =>
+      (await import("./machine/rescue-step.ts")).runRescueStep(request, scratch, environment),
     // Loaded only now: no other tool needs ZooKeeper's client.
     recover: async (flags) =>
       (await import("./recover/recover-run.ts")).runRecovery(flags, environment),

@@ -7,7 +7,7 @@
 import { z } from "zod";
 import { chainTo } from "../../backup/repository/catalog.ts";
 import type { BackupLayout } from "../../backup/repository/documents.ts";
-import type { Repository } from "../../backup/repository/repository.ts";
+import { ignoreDamage, type Repository } from "../../backup/repository/repository.ts";
 import { type ClusterPlan, latestMsOf } from "../../backup/restore/cluster-plan.ts";
 import { RestoreError } from "../../backup/restore/restore-error.ts";
 import { checkPoint } from "../../backup/restore/restore-set.ts";
@@ -122,6 +122,17 @@ export async function bytesOfSets(repository: Repository, plan: RecordedPlan): P
     sizes.push(tables.reduce((sum, { bytes }) => sum + bytes, 0));
   }
   return sizes;
+}
+
+/** Returns the ids of the histories that began after this one. */
+export async function historiesAfter(repository: Repository, history: string): Promise<string[]> {
+  const { createdMs } = await repository.history(history);
+  const later = [];
+  for (const id of await repository.historyIds()) {
+    const other = await repository.history(id).catch(ignoreDamage);
+    if (other !== undefined && other.createdMs > createdMs) later.push(id);
+  }
+  return later;
 }
 
 /** Returns what the new cluster's documents say. Throws RestoreError. */

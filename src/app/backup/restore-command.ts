@@ -50,6 +50,7 @@ import {
   type FixedRestore,
   type FixingParts,
   fixRestore,
+  historiesAfter,
   readFixedRestore,
   restoreFixedSet,
   setNumberOf,
@@ -196,13 +197,14 @@ class RestoreRun {
       const fixed = await this.#fix(parts, history, wish);
       const { mode, momentMs, sets } = fixed.plan;
       const tableBytes = await bytesOfSets(parts.repository, fixed.plan);
+      const laterHistories = await historiesAfter(parts.repository, history);
       const lines = sets.map(
         ({ slots, replicationFactor }, at) =>
           `  set ${at + 1}: ${countText(slotCount(slots))} slots, replication-factor ${replicationFactor}, ${bytesText(tableBytes[at]!)} of tables\n`,
       );
       this.#environment.stdout.write(
         this.#flags.json === true
-          ? `${JSON.stringify({ ...fixed, tableBytes })}\n`
+          ? `${JSON.stringify({ ...fixed, tableBytes, laterHistories })}\n`
           : `${mode} cluster at ${momentText(momentMs)}, from history ${history}\n${lines.join("")}`,
       );
     });

@@ -56,6 +56,11 @@ export class LocalSystem {
     return `${userInfo().username}@${hostname()}, process ${process.pid}`;
   }
 
+  /** Returns the IANA name of this machine's time zone. */
+  timeZone(): string {
+    return Temporal.Now.timeZoneId();
+  }
+
   /** Calls `action` with a directory for this user alone, which is removed afterwards. */
   withScratch<T>(action: (directory: string) => T): T {
     const directory = fs.mkdtempSync(join(tmpdir(), "dkv-"));

@@ -9,13 +9,16 @@ import { runProcedure } from "./run-procedure.ts";
 
 /** Throws ToolError if the options belong to several procedures, or lack the one that they refine. */
 export function chooseProcedure(flags: ApplyFlags): ApplyProcedure {
-  const given = PROCEDURES.flatMap((procedure) => {
+  const named = PROCEDURES.flatMap((procedure) => {
     const options = procedure.options();
     const first = options.find((option) => option.attributeName() in flags);
     if (first !== undefined && first !== options[0])
       throw new ToolError(`${first.long} needs ${options[0]!.long}`, { hint: "Try --help." });
     return first === undefined ? [] : [{ procedure, name: first.long }];
   });
+  const given = named.filter(({ procedure }) =>
+    named.every((it) => it.procedure.borrows !== procedure.name),
+  );
   if (given.length > 1)
     throw new ToolError(`${given[0]!.name} and ${given[1]!.name} do not go together`, {
       hint: "Run one after the other.",
@@ -48,7 +51,11 @@ Exit status: 0 done or nothing to do, 1 a step has failed or the answer was no, 
 Examples:
   ${command} cluster apply --package dist/dkv.deb
   ${command} cluster apply --dry-run
-  ${command} cluster apply --add db4,db5,db6 --package dist/dkv.deb`,
+  ${command} cluster apply --add db4,db5,db6 --package dist/dkv.deb
+  ${command} cluster apply --replace db2=db4 --package dist/dkv.deb
+  ${command} cluster apply --from db1 --package dist/dkv.deb
+  ${command} cluster apply --restore --at '10 minutes ago'
+  ${command} cluster apply staging --restore --source s3://bucket/dkv --source-key dkv-cluster/backup.key`,
   );
   apply.action((folder: string, flags: ApplyFlags) =>
     runProcedure(chooseProcedure(flags), folder, flags, realSite(environment)),

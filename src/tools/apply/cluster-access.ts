@@ -5,9 +5,13 @@ import { decodeReply } from "../client/reply-value.ts";
 import { errorOf, type ServerAddress } from "../client/resp-client.ts";
 import { judge } from "../cluster/check/verdict.ts";
 import { writerOf } from "../cluster/cluster-names.ts";
-import { askedNodes, ClusterCamera, type ClusterPicture } from "../cluster/cluster-picture.ts";
+import {
+  askedNodes,
+  ClusterCamera,
+  type ClusterPicture,
+} from "../cluster/cluster-picture.ts";
 import { changeMode, requireShardable } from "../cluster/mode-command.ts";
-import { failOver } from "../cluster/operator-actions.ts";
+import { failOver, forget } from "../cluster/operator-actions.ts";
 import type { ToolEnvironment } from "../environment.ts";
 import { ToolError } from "../tool-error.ts";
 import type { ClusterFolder } from "./folder/cluster-folder.ts";
@@ -55,6 +59,10 @@ export interface ClusterAccess {
   shard(): Promise<void>;
   /** Returns the text of one node's reply. Throws ToolError, also for an error reply. */
   ask(node: ServerAddress, words: readonly string[]): Promise<string>;
+  /** Forgets a node that is gone. Returns the reason if the cluster refuses. */
+  forget(id: string): Promise<string | undefined>;
+  /** Has each primary that answers archive its writes. Returns the failures. */
+  save(): Promise<string[]>;
   close(): void;
 }
 
@@ -68,6 +76,16 @@ function stateOf(picture: ClusterPicture): ClusterState {
     info: node.info,
   }));
   return { isServing: picture.isOk, mode: picture.mode, nodes };
+}
+
+async function problemOf(work: Promise<unknown>): Promise<string | undefined> {
+  try {
+    await work;
+    return undefined;
+  } catch (error) {
+    if (!(error instanceof ToolError)) throw error;
+    return error.message;
+  }
 }
 
 export class RunningCluster implements ClusterAccess {
@@ -145,6 +163,18 @@ export class RunningCluster implements ClusterAccess {
     const error = errorOf(reply);
     if (error !== undefined) throw new ToolError(`${addressOf(node)} answers: ${error}`);
     return `${decodeReply(reply)}`;
+  }
+
+  forget(id: string): Promise<string | undefined> {
+    return problemOf(forget(this.#camera, id));
+  }
+
+  async save(): Promise<string[]> {
+    const picture = this.#camera.take();
+    if ((await problemOf(picture)) !== undefined) return [];
+    const primaries = (await picture).sets.flatMap((set) => writerOf(set) ?? []);
+    const problems = await Promise.all(primaries.map((it) => problemOf(this.ask(it, ["SAVE"]))));
+    return problems.filter((each) => each !== undefined);
   }
 
   close(): void {

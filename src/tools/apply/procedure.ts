@@ -79,6 +79,8 @@ export interface ProcedureContext<Flags extends RunFlags = RunFlags> {
 
 export interface Procedure<Flags extends RunFlags = RunFlags> {
   readonly name: string;
+  /** The names of the rescues that it can continue, or end in another way. While another one is unfinished, it is refused. */
+  readonly supersedes?: readonly string[];
   /** Returns the folder as the procedure wants it, in memory; a step stores it. Its machines are locked and observed. Default: `stored`. */
   target?(stored: ClusterFolder, flags: Flags, site: Site): ClusterFolder;
   /** Returns true if the procedure can do without this machine. Default: it needs all. */
@@ -90,9 +92,23 @@ export interface Procedure<Flags extends RunFlags = RunFlags> {
 export interface ApplyFlags extends RunFlags {
   readonly add?: readonly string[];
   readonly zones?: readonly string[];
+  readonly replace?: readonly string[];
+  readonly from?: readonly string[];
+  readonly takeover?: boolean;
+  readonly restore?: boolean;
+  readonly at?: string;
+  readonly beforeFlush?: boolean;
+  readonly history?: string;
+  readonly line?: string;
+  readonly users?: boolean;
+  readonly source?: string;
+  readonly sourceKey?: string;
+  readonly sourceCredentials?: string;
 }
 
 export interface ApplyProcedure extends Procedure<ApplyFlags> {
   /** The first option chooses the procedure, and the others need the first. */
   options(): Option[];
+  /** The name of a procedure whose option only refines this one, if both are given. */
+  readonly borrows?: string;
 }

@@ -2,6 +2,15 @@
 import { ADD_MACHINES } from "./add-machines.ts";
 import { MATCH_FOLDER } from "./match-folder.ts";
 import type { ApplyProcedure } from "./procedure.ts";
+import { REBUILD_CLUSTER } from "./rescue/rebuild-cluster.ts";
+import { REPLACE_MACHINES } from "./rescue/replace-machines.ts";
+import { RESTORE_BACKUP } from "./rescue/restore-backup.ts";
 
 /** The first runs if no option chooses another. */
-export const PROCEDURES: readonly ApplyProcedure[] = [MATCH_FOLDER, ADD_MACHINES];
+export const PROCEDURES: readonly ApplyProcedure[] = [
+  MATCH_FOLDER,
+  ADD_MACHINES,
+  REPLACE_MACHINES,
+  REBUILD_CLUSTER,
+  RESTORE_BACKUP,
+];

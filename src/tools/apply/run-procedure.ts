@@ -1,5 +1,6 @@
 /** Runs a procedure (procedure.ts): locks, plan, question, and a line at the start and at the end of each step. */
 import { counted, durationText } from "../../base/text/figures.ts";
+import { shellWord } from "../../base/text/typed-words.ts";
 import { EXIT_FAILED, ToolError } from "../tool-error.ts";
 import { checkFolder } from "./folder/check-folder.ts";
 import type { ClusterFolder } from "./folder/cluster-folder.ts";
@@ -52,6 +53,19 @@ function requireUnchanged(stored: ClusterFolder): void {
     });
 }
 
+/** In the middle of a rescue, another procedure could start an empty node, or one that has the former cluster's data. */
+function requireNoRescue(
+  { supersedes }: Pick<Procedure, "supersedes">,
+  { path, record }: ClusterFolder,
+): void {
+  const { unfinished } = record;
+  if (unfinished === undefined || unfinished.isOnlyChecking === true) return;
+  if (supersedes?.includes(unfinished.procedure) !== true)
+    throw new ToolError(`an earlier run with --${unfinished.procedure} has not finished`, {
+      hint: `Finish it first: dkv cluster apply ${shellWord(path)} ${unfinished.options}`,
+    });
+}
+
 /** From then on, the folder begins no other cluster. */
 async function noteCluster({ folder, cluster }: ProcedureContext): Promise<void> {
   if (readFolder(folder.path).record.cluster === "begun" || !(await cluster.look()).isServing)
@@ -73,6 +87,8 @@ async function carryOut<Flags extends RunFlags>(
     throw new ToolError("nothing was changed", { exitCode: EXIT_FAILED });
   requireUnchanged(storedFolder);
   await runSteps(plan.steps, site).finally(() => noteCluster(context));
+  if (readFolder(storedFolder.path).record.unfinished?.isOnlyChecking === true)
+    storeRecord(storedFolder.path, { unfinished: undefined });
   if (!isEmpty) for (const line of ["Done.", ...(plan.lastWords ?? [])]) site.say(line);
 }
 
@@ -85,6 +101,7 @@ export async function runProcedure<Flags extends RunFlags>(
 ): Promise<void> {
   const storedFolder = readFolder(path);
   await checkFolder(storedFolder, site);
+  requireNoRescue(procedure, storedFolder);
   const folder = procedure.target?.(storedFolder, flags, site) ?? storedFolder;
   if (folder !== storedFolder) await checkFolder(folder, site);
   const debian = flags.package === undefined ? undefined : readPackage(flags.package, site.system);

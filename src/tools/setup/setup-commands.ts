@@ -1,6 +1,12 @@
 /** `cluster init` and `cluster install`: their options and help. */
+import { json } from "node:stream/consumers";
 import { type Command, InvalidArgumentError } from "commander";
 import { StartupError } from "../../base/errors.ts";
+import {
+  RESCUE_STEP,
+  type RescueReply,
+  type RescueRequest,
+} from "../apply/machine/machine-rescue.ts";
 import type { SiteEnvironment } from "../apply/real-site.ts";
 import { type UpdateFlags, updateMachine } from "../apply/update-machine.ts";
 import { ToolError } from "../tool-error.ts";
@@ -12,11 +18,20 @@ import type { MachineChecker } from "./machine-findings.ts";
 export interface SetupEnvironment extends SiteEnvironment, MachineChecker {
   /** Throws StartupError if this value of `zookeeper` is not fit for a new cluster. */
   checkZookeeperAddress(address: string): void;
+  runRescueStep(request: RescueRequest, scratch: string): Promise<RescueReply>;
 }
 
 export function addSetupCommands(cluster: Command, environment: SetupEnvironment): void {
   addInit(cluster, environment);
   addInstall(cluster, environment);
+  // Only `cluster apply` runs it.
+  cluster.command(`${RESCUE_STEP} <scratch>`, { hidden: true }).action(async (scratch: string) => {
+    const reply = await environment.runRescueStep(
+      (await json(environment.stdin)) as RescueRequest,
+      scratch,
+    );
+    environment.stdout.write(`${JSON.stringify(reply)}\n`);
+  });
 }
 
 /** An empty variable in `--zookeeper $ENSEMBLE --tls` must not make a cluster without TLS. */

@@ -5,6 +5,7 @@ import { LocalSystem } from "../../../src/base/process/local-system.ts";
 import type { CheckObstacle, ClusterAccess } from "../../../src/tools/apply/cluster-access.ts";
 import type { MachineFolder } from "../../../src/tools/apply/folder/cluster-folder.ts";
 import type { MachineService } from "../../../src/tools/apply/folder/services.ts";
+import type { MachineRescue } from "../../../src/tools/apply/machine/machine-rescue.ts";
 import {
   MachineLostError,
   type MachineSession,
@@ -32,6 +33,7 @@ import {
   type World,
 } from "./model.ts";
 import { answerOf, noteRefusals } from "./model-secrets.ts";
+import { rescueOn } from "./model-rescue.ts";
 
 export class KilledError extends Error {}
 
@@ -126,7 +128,7 @@ function sessionOn(
   world: World,
   machine: ModelMachine,
   programs: readonly ModelProgram[],
-): Immediate<MachineSession> {
+): Immediate<Omit<MachineSession, "rescue">> {
   return {
     host: machine.host,
     ...lookingMethods(world, machine),
@@ -154,8 +156,9 @@ function sessionOn(
     },
     control(action, described) {
       const service = serviceOn(machine, described);
-      if (action === "stop" || action === "restart") stopService(world, machine, described);
-      if (action === "stop") return;
+      if (action !== "start" && action !== "reload") stopService(world, machine, described);
+      if (action === "disable") service.isEnabled = false;
+      if (action === "stop" || action === "disable") return;
       if (action === "reload")
         service.loaded = { ...service.loaded!, files: readFiles(machine, described) };
       else startService(world, machine, described);
@@ -210,13 +213,24 @@ function clusterIn(world: World): Immediate<ClusterAccess> {
     look: () => ({
       isServing: isServing(world),
       mode: running().length > 0 ? world.mode : undefined,
-      nodes: running().map((node) => ({
-        id: node.host,
-        address: loadedBy(node).address,
-        isPrimary: node.host === world.primary,
-        isHealthy: isCurrent(node),
-        info: new Map([["dkv_version", node.service.loaded!.version]]),
-      })),
+      nodes: [
+        ...running().map((node) => ({
+          id: node.host,
+          address: loadedBy(node).address,
+          isPrimary: node.host === world.primary,
+          isHealthy: isCurrent(node),
+          info: new Map([["dkv_version", node.service.loaded!.version]]),
+        })),
+        ...members(world)
+          .filter((host) => !world.machines[host]!.answers)
+          .map((host) => ({
+            id: host,
+            address: `${host}:6379`,
+            isPrimary: false,
+            isHealthy: false,
+            info: new Map(),
+          })),
+      ],
     }),
     check: (without) => checkOf(world, without),
     handOver(address) {
@@ -237,6 +251,12 @@ function clusterIn(world: World): Immediate<ClusterAccess> {
     shard() {
       world.mode = "sharded";
     },
+    forget(host) {
+      if (running().filter(isCurrent).length < 3) return "ERR the node is still a member";
+      world.machines[host]!.isForgotten = true;
+      return undefined;
+    },
+    save: () => [],
     close: () => undefined,
   };
 }
@@ -292,18 +312,20 @@ export class ModelSite implements Site {
     if (machine.lockHolder !== undefined)
       return Promise.reject(new ToolError(`another run works on ${host}: ${machine.lockHolder}`));
     machine.lockHolder = "the model's operator";
-    const session = this.#asynchronous<MachineSession>(
-      sessionOn(this.#world, machine, this.#programs),
-      (call) => {
-        const result = this.#lost.has(host) ? undefined : call();
-        this.#calls++;
-        this.callsOfSteps.at(-1)?.push(this.#calls);
-        if (this.#calls === this.#disturbance.loseCall) this.#lost.add(host);
-        if (this.#lost.has(host)) throw new MachineLostError(`the connection to ${host} is lost`);
-        return result;
-      },
-    );
-    return Promise.resolve(session);
+    const around = (call: () => unknown) => {
+      const result = this.#lost.has(host) ? undefined : call();
+      this.#calls++;
+      this.callsOfSteps.at(-1)?.push(this.#calls);
+      if (this.#calls === this.#disturbance.loseCall) this.#lost.add(host);
+      if (this.#lost.has(host)) throw new MachineLostError(`the connection to ${host} is lost`);
+      return result;
+    };
+    const methods = sessionOn(this.#world, machine, this.#programs);
+    return Promise.resolve({
+      ...this.#asynchronous<Omit<MachineSession, "rescue">>(methods, around),
+      rescue: (folder, { debian }) =>
+        this.#asynchronous<MachineRescue>(rescueOn(this.#world, machine, folder, debian), around),
+    });
   }
 
   openCluster = (): ClusterAccess => this.#asynchronous<ClusterAccess>(clusterIn(this.#world));

@@ -7,7 +7,7 @@
  */
 import { formatOfVersion } from "../../../src/base/record/formats.ts";
 import { MachineFolder } from "../../../src/tools/apply/folder/cluster-folder.ts";
-import type { MachineService } from "../../../src/tools/apply/folder/services.ts";
+import { type MachineService, SERVICES } from "../../../src/tools/apply/folder/services.ts";
 import type { OwedWork, ServiceState } from "../../../src/tools/apply/machine/machine-session.ts";
 
 const CATCH_UP_TICKS = 3;
@@ -22,6 +22,10 @@ export interface ModelData {
   /** The cluster or ensemble that it belongs to. */
   history: string;
   format?: number;
+  /** The end of a node's log, which is also its time in milliseconds. */
+  frame?: number;
+  /** True until a node has started on a restored set. */
+  isRestored?: boolean;
 }
 
 export interface ModelService {
@@ -47,6 +51,9 @@ export interface ModelMachine {
   applied: Record<string, string>;
   replaced: ModelFiles[];
   canWriteBackup: boolean;
+  /** The replica set that a restore has put beside the data. */
+  fetched?: ModelData | undefined;
+  isForgotten?: boolean;
   lockHolder?: string | undefined;
   /** By unit. A service appears when it is first looked at. */
   services: Record<string, ModelService>;
@@ -61,6 +68,16 @@ export interface ModelSecrets {
   storedPasswords?: string[];
 }
 
+export interface ModelBackup {
+  readonly history: string;
+  /** The first and the last frame that it can restore. */
+  readonly from: number;
+  readonly until: number;
+  readonly sets?: number;
+  /** Only a fetch notices that. */
+  readonly isDamaged?: boolean;
+}
+
 export interface World {
   machines: Record<string, ModelMachine>;
   /** Hosts. */
@@ -71,6 +88,10 @@ export interface World {
   documents: Record<string, string>;
   /** The places that have a backup. */
   repositories: string[];
+  /** By place, the oldest first. */
+  backups: Record<string, ModelBackup[]>;
+  /** The hosts of each replica set. Default: one set of three. */
+  sets?: string[][];
   /** Findings that fail the check until all nodes have read a line. */
   findings: Record<string, string>;
   /** The clusters and ensembles that empty machines have begun. */
@@ -104,6 +125,7 @@ export function emptyWorld(hosts: readonly string[]): World {
     mode: "plain",
     documents: {},
     repositories: [],
+    backups: {},
     findings: {},
     begun: [],
     stops: [],
@@ -151,8 +173,8 @@ const votersOf = ({ service }: Process) =>
 /** The nodes that the cluster counts on: those with its data, running or not. */
 export function members({ machines }: World): string[] {
   const isMember = ({ kind, data }: ModelService) => kind === "node" && data !== undefined;
-  return Object.values(machines).flatMap(({ host, services }) =>
-    Object.values(services).some(isMember) ? host : [],
+  return Object.values(machines).flatMap(({ host, services, isForgotten }) =>
+    Object.values(services).some(isMember) && isForgotten !== true ? host : [],
   );
 }
 
@@ -181,16 +203,23 @@ function tickEnsemble(world: World): string | undefined {
   return history;
 }
 
+export const SHARED_ENSEMBLE = "the operator's ensemble";
+
+/** Returns the key of World.documents. */
+export const placeOf = (ensemble: string, { settings }: MachineFolder) =>
+  `${ensemble} ${/\/.*/.exec(settings.get("zookeeper")!)}`;
+
 function tickNodes(world: World, ensemble: string): void {
   const nodes = processes(world, "node").filter(
     ({ service }) => !service.loaded!.files["dkv.conf"]!.includes(FATAL_SETTING),
   );
   for (const { service } of nodes) service.activity = "running";
-  const placeOf = (node: Process) =>
-    `${ensemble} ${/\/.*/.exec(loadedBy(node).settings.get("zookeeper")!)}`;
-  for (const [place, group] of Map.groupBy(nodes, placeOf)) {
+  for (const [place, group] of Map.groupBy(nodes, (node) => placeOf(ensemble, loadedBy(node)))) {
     const { settings } = loadedBy(group[0]!);
     const empty = group.filter(({ service }) => service.data === undefined);
+    // In truth one empty node writes a cluster's first document, and no rescue can use the path then.
+    if (world.documents[place] === undefined && empty.length > 0 && world.begun.includes("earlier"))
+      world.violations.push(`the empty node on ${empty[0]!.host} runs where no cluster is`);
     if (world.documents[place] === undefined && empty.length >= FOUNDERS) {
       world.documents[place] = `cluster ${world.begun.push("cluster")}`;
       world.mode = settings.get("cluster-mode") as World["mode"];
@@ -204,6 +233,7 @@ function tickNodes(world: World, ensemble: string): void {
     if (source === undefined) continue;
     for (const { service } of group) {
       service.data ??= { ...source.service.data! };
+      delete service.data.isRestored;
       if (service.data.history === world.documents[place]) service.ticks++;
     }
     if (group.filter(isCurrent).length >= 2) world.primary ??= group.find(isCurrent)!.host;
@@ -217,7 +247,7 @@ export function tick(world: World): void {
   if (!runs("zookeeper", world.leader)) world.leader = undefined;
   const ensemble = tickEnsemble(world);
   const isOwn = Object.values(world.machines).some(({ files }) => "zoo.cfg" in files);
-  if (ensemble !== undefined || !isOwn) tickNodes(world, ensemble ?? "the operator's ensemble");
+  if (ensemble !== undefined || !isOwn) tickNodes(world, ensemble ?? SHARED_ENSEMBLE);
 }
 
 export function stopService(world: World, machine: ModelMachine, described: MachineService): void {
@@ -256,4 +286,16 @@ export function startService(world: World, machine: ModelMachine, described: Mac
     world.violations.push(`dkv ${version} on ${host} cannot read its directory`);
   const programs = described.programFiles.map((path) => machine.programs[path]!);
   Object.assign(service, { activity: "starting", loaded: { files, version, programs }, ticks: 0 });
+}
+
+/** Each machine that answers loses its processes, and starts its enabled services. */
+export function bootAll(world: World): void {
+  for (const machine of Object.values(world.machines).filter(({ answers }) => answers))
+    for (const described of SERVICES) {
+      const service = serviceOn(machine, described);
+      Object.assign(service, { activity: "stopped", loaded: undefined, owed: undefined, ticks: 0 });
+      if (service.isEnabled) startService(world, machine, described);
+    }
+  world.primary = undefined;
+  world.leader = undefined;
 }

@@ -6,11 +6,12 @@ import { PROCEDURES } from "../../../src/tools/apply/procedures.ts";
 import { ROTATIONS } from "../../../src/tools/rotate/rotate-command.ts";
 import { procedureOf } from "../../../src/tools/rotate/rotation.ts";
 import { type Bench, type Outcome, removeBenches } from "./bench.ts";
-import { isServing, readFiles, serviceOn, toFileSet } from "./model.ts";
+import { bootAll, isServing, readFiles, serviceOn, toFileSet } from "./model.ts";
 import type { Disturbance } from "./model-site.ts";
+import { RESCUE_SCENARIOS } from "./rescue-scenarios.ts";
 import { SCENARIOS, type Scenario } from "./scenarios.ts";
 
-const TEST_MS = 120_000;
+const TEST_MS = 600_000;
 /** All secrets of `init` look so, and so does a line of a private key. */
 const SECRET = /[\da-f]{64}|[\w+/]{64}/;
 
@@ -56,7 +57,7 @@ async function complete(
   scenario: Scenario,
   bench: Bench,
   flags: Partial<ApplyFlags>,
-  disturbance?: Disturbance,
+  disturbance?: Disturbance & { readonly boots?: true },
 ) {
   const [data, begun] = [dataOf(bench), bench.world.begun.length];
   if (disturbance !== undefined) {
@@ -66,6 +67,8 @@ async function complete(
     );
     expectDiscreet(disturbed);
     scenario.meanwhile?.(bench);
+    if (disturbance.boots) bootAll(bench.world);
+    if (disturbance.boots) bench.pass(10);
     // The operator is back at once, or after the machines have come to rest.
     bench.pass(((disturbance.killAfter ?? disturbance.loseCall!) % 2) * 10);
   }
@@ -82,7 +85,7 @@ async function complete(
 
 const covered = new Set<string>();
 
-describe.each(SCENARIOS.map((each) => [each.name, each] as const))(
+describe.each([...SCENARIOS, ...RESCUE_SCENARIOS].map((each) => [each.name, each] as const))(
   "cluster apply, for %s,",
   (_, scenario) => {
     let before: Bench;
@@ -99,7 +102,7 @@ describe.each(SCENARIOS.map((each) => [each.name, each] as const))(
       scenario.verify(undisturbed, 1);
     }, TEST_MS);
 
-    async function expectSameEnd(disturbance: Disturbance): Promise<void> {
+    async function expectSameEnd(disturbance: Parameters<typeof complete>[3]): Promise<void> {
       const bench = before.copy();
       await complete(scenario, bench, flags, disturbance);
       scenario.verify(bench, 1);
@@ -127,9 +130,16 @@ describe.each(SCENARIOS.map((each) => [each.name, each] as const))(
     });
 
     test(
-      "ends as an undisturbed run does, if it is killed after any step",
+      "ends as an undisturbed run does, if it is killed after any step, in an emergency also with a boot",
       async () => {
-        for (const at of callsOfSteps.keys()) await expectSameEnd({ killAfter: at + 1 });
+        for (
+          let killAfter = callsOfSteps.length - (scenario.isOnce ? 1 : 0);
+          killAfter > 0;
+          killAfter--
+        ) {
+          await expectSameEnd({ killAfter });
+          if (scenario.isEmergency) await expectSameEnd({ killAfter, boots: true });
+        }
       },
       TEST_MS,
     );

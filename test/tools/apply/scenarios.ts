@@ -22,6 +22,8 @@ export interface Scenario {
   verify(bench: Bench, round: number): void;
   /** Clients may notice it. */
   readonly isEmergency?: true;
+  /** After its last step, the same command does it a second time, or refuses. */
+  readonly isOnce?: true;
   /** What empty machines may begin, in each round. */
   readonly begins?: readonly string[];
 }

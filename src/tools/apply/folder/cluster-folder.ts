@@ -12,6 +12,7 @@ import { addressOf } from "../../../base/text/typed-words.ts";
 import { readProperties } from "../../setup/java-properties.ts";
 import { PLACES, PORTS } from "../../setup/machine-files.ts";
 import { ToolError } from "../../tool-error.ts";
+import { RESCUE_FIELDS } from "./rescue-record.ts";
 import { type MachineService, SERVICES } from "./services.ts";
 import { FolderSettings } from "./settings-text.ts";
 
@@ -31,6 +32,7 @@ const recordSchema = z.looseObject({
   rotation: z
     .object({ name: z.string(), round: z.int().min(1), isWaiting: z.boolean().optional() })
     .optional(),
+  ...RESCUE_FIELDS,
 });
 
 export type FolderRecord = z.infer<typeof recordSchema>;

@@ -121,6 +121,7 @@ printf %s "$kept"`;
 
 /** ACTION UNIT OWED_FILE. A restart waits for the stop, so that no later check takes the former process for the new one. */
 export const CONTROL = `case $1 in
+  disable) case $(systemctl show -P UnitFileState "$2") in enabled*) systemctl disable --quiet "$2"; sync /etc/systemd/system/*.wants 2>/dev/null || : ;; esac ;&
   stop) [ "$(systemctl show -P ActiveState "$2")" = inactive ] || systemctl stop "$2"; exit ;;
   reload) systemctl reload "$2" ;;
   restart) systemctl stop "$2" ;;&
@@ -145,6 +146,21 @@ else
   mkdir "$1"; chown --reference="$aside" "$1"; chmod --reference="$aside" "$1"
 fi
 sync "$(dirname "$aside")"; printf %s "$aside"`;
+
+/**
+ * PROGRAM PACKAGE SCRATCH COMMAND, with the request as input. With a PACKAGE, its program works in place of PROGRAM.
+ * Standard error becomes notes, which a lost connection only drops.
+ */
+export const RESCUE = `program=$1 package=$2 scratch=$3 candidate=$(dirname "$1")/.dkv-candidate
+rm -rf "$scratch"; mkdir "$scratch"
+trap 'rm -rf "$scratch" "$candidate"' EXIT
+if [ -n "$package" ]; then
+  program=$candidate
+  dpkg-deb --fsys-tarfile "$package" | tar -xO ./usr/bin/dkv >"$program"
+  chmod 755 "$program"
+fi
+relay() { trap '' PIPE; while IFS= read -r line; do printf '\\n%s note %s\\n' "$MARKER" "$line" >&8 || :; done 2>/dev/null; }
+{ "$program" cluster "$4" "$scratch" 2>&1 >&3 8>&- | relay; } 3>&1`;
 
 /** USER COUNT (NAME=VALUE)… WORD… */
 export const RUN_PROGRAM = `${AS}

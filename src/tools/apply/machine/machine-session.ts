@@ -9,6 +9,7 @@ import { ToolError } from "../../tool-error.ts";
 import type { FileSet, MachineFolder } from "../folder/cluster-folder.ts";
 import type { MachineService } from "../folder/services.ts";
 import type { DebianPackage } from "./debian-package.ts";
+import type { MachineRescue } from "./machine-rescue.ts";
 
 /** The work that a run still owes a service. The machine keeps it until it boots, so that the next run continues there. */
 export type OwedWork = "restart" | "reload" | "check";
@@ -67,8 +68,13 @@ export interface ProgramOutcome {
   readonly stderr: string;
 }
 
-/** `start` and `restart` also enable the unit, do not wait until it serves, and leave a `check` owed, as `reload` does. */
-export type ServiceAction = "start" | "restart" | "reload" | "stop";
+export interface RescueOptions {
+  readonly debian: DebianPackage | undefined;
+  onNote(line: string): void;
+}
+
+/** `start` and `restart` also enable the unit, do not wait until it serves, and leave a `check` owed, as `reload` does. `disable` also stops it. */
+export type ServiceAction = "start" | "restart" | "reload" | "stop" | "disable";
 
 /** It holds the machine's lock until it is closed. */
 export interface MachineSession {
@@ -92,6 +98,8 @@ export interface MachineSession {
   settle(service: MachineService): Promise<void>;
   /** Moves the service's data aside, and returns its new place; undefined if there is none. REQUIRES: the service is stopped. */
   moveDataAside(service: MachineService): Promise<string | undefined>;
+  /** With `debian`, a copy of its program does the work, so it need not be installed. `onNote` gets notes and progress. */
+  rescue(folder: MachineFolder, options: RescueOptions): MachineRescue;
   /** Runs a program in `/`. Its failure is an outcome, not an error. */
   run(words: readonly string[], options?: ProgramRun): Promise<ProgramOutcome>;
   close(): void;

@@ -4,6 +4,7 @@
  *     ssh HOST sh ─► sudo, unless it is root ─► bash, which takes the lock and serves requests from its standard input
  *
  *     request   <seconds> <script's bytes> <input's bytes> LF <script> <input>       an empty line is a sign of life
+ *     note      <marker> note <text> LF                                              a script writes it to descriptor 8
  *     reply     <marker> done <status> <output in base64> <errors in base64> LF
  *
  * The login shell sees the word `sh` alone, and all else travels on standard input. Lines without the random marker are noise.
@@ -47,7 +48,7 @@ echo; echo "$marker ready"
 while read -r -t 120 seconds script input; do
   [ -n "$seconds" ] || continue
   take "$script" script && take "$input" input || exit
-  WORK=$work timeout -k 5 "$seconds" bash -e "$work/script" <"$work/input" >"$work/out" 2>"$work/err" 9>&-
+  WORK=$work MARKER=$marker timeout -k 5 "$seconds" bash -e "$work/script" 8>&1 <"$work/input" >"$work/out" 2>"$work/err" 9>&-
   status=$?
   reply="$marker done $status $(show out) $(show err)"
   rm -rf "$work"/*; echo; echo "$reply"
@@ -72,6 +73,7 @@ export interface ScriptRun {
   readonly args?: readonly string[];
   readonly input?: Buffer | undefined;
   readonly limitMs: number;
+  readonly onNote?: (line: string) => void;
 }
 
 export interface ScriptOutcome {
@@ -89,6 +91,7 @@ export class RootShell {
   /** The words after each marker that no caller has taken yet. */
   readonly #messages: string[][] = [];
   #wake = (): void => undefined;
+  #onNote: ScriptRun["onNote"];
   #line = "";
   #errors = "";
   /** Why the shell is gone. */
@@ -126,8 +129,11 @@ export class RootShell {
     const lines = text.split("\n");
     lines[0] = this.#line + lines[0];
     this.#line = lines.pop()!;
-    for (const line of lines)
-      if (line.startsWith(`${this.#marker} `)) this.#messages.push(line.split(" ").slice(1));
+    for (const line of lines.filter((each) => each.startsWith(`${this.#marker} `))) {
+      const words = line.split(" ").slice(1);
+      if (words[0] === "note") this.#onNote?.(`${Buffer.from(words.slice(1).join(" "), "latin1")}`);
+      else this.#messages.push(words);
+    }
     if (this.#line.length > NOISE_CHARACTERS_MAX && !this.#line.startsWith(this.#marker))
       this.#line = "noise";
     this.#wake();
@@ -219,7 +225,11 @@ export class RootShell {
     return outcome;
   }
 
-  async #request(script: string, { args = [], input, limitMs }: ScriptRun): Promise<ScriptOutcome> {
+  async #request(
+    script: string,
+    { args = [], input, limitMs, onNote }: ScriptRun,
+  ): Promise<ScriptOutcome> {
+    this.#onNote = onNote;
     const { host } = this.#options;
     const text = Buffer.from(`set -- ${args.map(shellWord).join(" ")}\n${script}\n`);
     const head = `${Math.ceil(limitMs / 1000)} ${text.length} ${input?.length ?? 0}\n`;

@@ -8,6 +8,7 @@ import type { MachineFolder } from "../folder/cluster-folder.ts";
 import { FILE_BYTES_MAX, isLitter, normalized } from "../folder/folder-store.ts";
 import { type MachineService, PROGRAM } from "../folder/services.ts";
 import { type DebianPackage, sha256Of } from "./debian-package.ts";
+import { type MachineRescue, RESCUE_STEP, ShellRescue } from "./machine-rescue.ts";
 import * as scripts from "./machine-scripts.ts";
 import type {
   FileUpdate,
@@ -16,6 +17,7 @@ import type {
   OwedWork,
   ProgramOutcome,
   ProgramRun,
+  RescueOptions,
   ServiceAction,
   ServiceState,
 } from "./machine-session.ts";
@@ -23,6 +25,8 @@ import { type RootShell, RUN_DIRECTORY, type ScriptRun } from "./root-shell.ts";
 
 const APPLIED_FILE = "/var/lib/dkv-apply/applied.json";
 const REPLACED = "/var/lib/dkv-apply/replaced";
+/** Unlike RUN_DIRECTORY, the user dkv can reach it. */
+const RESCUE_SCRATCH = "/run/dkv-rescue";
 const UPLOAD = "/var/cache/dkv/dkv.deb";
 const UPLOAD_CHUNK_BYTES = 2 * 1024 * 1024;
 const SCRIPT_MS = 60_000;
@@ -263,6 +267,15 @@ export class ShellSession implements MachineSession {
     const data = kind === "zookeeper" ? join(dataDirectory, "version-2") : dataDirectory;
     const args = [this.#pathOf(data), `aside-${this.#moment()}`];
     return (await this.#run(scripts.MOVE_ASIDE, args)) || undefined;
+  }
+
+  rescue(folder: MachineFolder, { debian, onNote }: RescueOptions): MachineRescue {
+    const step = async (input: Buffer, limitMs: number) => {
+      const candidate = debian === undefined ? "" : await this.#upload(debian);
+      const args = [this.#pathOf(PROGRAM), candidate, this.#pathOf(RESCUE_SCRATCH), RESCUE_STEP];
+      return await this.#run(scripts.RESCUE, args, { input, limitMs, onNote });
+    };
+    return new ShellRescue(folder, { step, run: (words, options) => this.run(words, options) });
   }
 
   run(words: readonly string[], options: ProgramRun = {}): Promise<ProgramOutcome> {

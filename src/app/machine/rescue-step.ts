@@ -1,0 +1,200 @@
+/**
+ * `cluster rescue-step`: one request of `cluster apply`, as root on its machine (tools/apply/machine/machine-rescue.ts).
+ *
+ * It reads the repository as the service would: with the unit's variables, and as the user dkv, which NFS may allow more than root.
+ * The process keeps that user, so it serves one request.
+ */
+import * as fs from "node:fs";
+import { dirname, join } from "node:path";
+import { DiskError, StartupError } from "../../base/errors.ts";
+import { SystemProcessMemory } from "../../base/memory/process-memory.ts";
+import type { DirectiveName } from "../../config/directives.ts";
+import { toVariable } from "../../config/sources.ts";
+import type { RescueReply, RescueRequest } from "../../tools/apply/machine/machine-rescue.ts";
+import { PLACES } from "../../tools/setup/machine-files.ts";
+import type { SetupEnvironment } from "../../tools/setup/setup-commands.ts";
+import { ToolError } from "../../tools/tool-error.ts";
+import { runRestore } from "../backup/restore-command.ts";
+import {
+  describeData,
+  enterFetchedSet,
+  fetchedPlaceOf,
+  removeOtherFetches,
+} from "./data-description.ts";
+import { DkvSettings } from "./dkv-settings.ts";
+import { Machine } from "./machine.ts";
+import { Service } from "./service.ts";
+
+const USER = "dkv";
+/** The directives that lead to the repository and to ZooKeeper. */
+const PASSED = ["backup-key-file", "backup-s3-*", "zookeeper*", "tls-*"];
+const FAILURE = /^(dkv|error): /;
+
+type Environment = Pick<SetupEnvironment, "system" | "clock" | "fileSystem" | "stderr" | "command">;
+
+/** `scratch` is an empty directory that other users can reach. The caller removes it. */
+export async function runRescueStep(
+  request: RescueRequest,
+  scratch: string,
+  environment: Environment,
+): Promise<RescueReply> {
+  try {
+    const folder = join(scratch, "folder");
+    fs.mkdirSync(folder, { mode: 0o700 });
+    for (const [name, content] of Object.entries(request.files))
+      fs.writeFileSync(join(folder, name), Buffer.from(content, "base64"));
+    const { system, clock } = environment;
+    const service = await Service.find(USER, system);
+    const settings = new DkvSettings(new Machine(folder, system, clock), service.variables);
+    return {
+      result: await new RescueStep(request, scratch, { settings, service }, environment).run(),
+    };
+  } catch (error) {
+    const isKnown = [ToolError, StartupError, DiskError].some((kind) => error instanceof kind);
+    if (!isKnown && !(error instanceof Error && "syscall" in error)) throw error;
+    return { error: (error as Error).message };
+  }
+}
+
+class RescueStep {
+  readonly #request: RescueRequest;
+  readonly #scratch: string;
+  readonly #settings: DkvSettings;
+  readonly #service: Service;
+  readonly #environment: Environment;
+
+  constructor(
+    request: RescueRequest,
+    scratch: string,
+    { settings, service }: { readonly settings: DkvSettings; readonly service: Service },
+    environment: Environment,
+  ) {
+    this.#request = request;
+    this.#scratch = scratch;
+    this.#settings = settings;
+    this.#service = service;
+    this.#environment = environment;
+  }
+
+  async run(): Promise<unknown> {
+    const { task } = this.#request;
+    const { fileSystem } = this.#environment;
+    const directory = this.#settings.config.get("dir");
+    switch (task.kind) {
+      case "describe":
+        return describeData(fileSystem, directory);
+      case "enter":
+        return enterFetchedSet(fileSystem, directory);
+      case "plan": {
+        const { options, zone } = task.wish;
+        return JSON.parse(
+          await this.#restore(["--dry-run", "--json", "--no-hold", ...options], zone),
+        );
+      }
+      case "found":
+        return await this.#restore(["--plan", this.#write("plan.json", JSON.stringify(task.plan))]);
+      case "fetch": {
+        removeOtherFetches(fileSystem, directory, task.plan.clusterId);
+        const place = fetchedPlaceOf(directory);
+        fs.mkdirSync(dirname(place), { recursive: true, mode: 0o755 });
+        fs.mkdirSync(place, { recursive: true, mode: 0o700 });
+        const plan = this.#write("plan.json", JSON.stringify(task.plan));
+        const output = await this.#restore(
+          ["--plan", plan, "--set", `${task.set}`, "--dir", place],
+          "UTC",
+          place,
+        );
+        this.#environment.stderr.write(output);
+        return undefined;
+      }
+    }
+  }
+
+  #write(name: string, content: string | Buffer): string {
+    const path = join(this.#scratch, name);
+    fs.writeFileSync(path, content, { mode: 0o600 });
+    return path;
+  }
+
+  #variables(): Record<string, string> {
+    const { config, variables } = this.#settings;
+    const { key, credentials } = this.#request.source ?? {};
+    const passed = config.match(PASSED).flatMap(([name, shown]) => {
+      if (!config.isGiven(name as DirectiveName)) return [];
+      // CONFIG GET hides secrets, and those are texts.
+      const value = config.get(name as DirectiveName);
+      return [[toVariable(name), typeof value === "string" ? value : shown]];
+    });
+    const file = (name: string, content: string) =>
+      this.#write(name, Buffer.from(content, "base64"));
+    return {
+      HOME: PLACES.home,
+      ...variables,
+      ...Object.fromEntries(passed),
+      ...(key !== undefined && { DKV_BACKUP_KEY_FILE: file("source.key", key) }),
+      ...(credentials !== undefined && {
+        DKV_BACKUP_S3_CREDENTIALS_FILE: file("source.credentials", credentials),
+        DKV_BACKUP_S3_ROLE: "no",
+      }),
+    };
+  }
+
+  /** Before the package has made the user dkv, the owner of the repository's directory stands in. */
+  #becomeUser(address: string, owned: readonly string[]): void {
+    const { system } = this.#environment;
+    const { userId } = this.#service;
+    const owner =
+      userId === undefined && !address.startsWith("s3://")
+        ? fs.statSync(address, { throwIfNoEntry: false })
+        : undefined;
+    const uid = userId ?? owner?.uid;
+    if (uid === undefined || uid === process.geteuid!()) return;
+    const groups = owner
+      ? [owner.gid]
+      : system.run("id", ["-G", USER]).output.split(" ").map(Number);
+    const files = fs
+      .readdirSync(this.#scratch, { recursive: true })
+      .map((name) => join(this.#scratch, `${name}`));
+    for (const path of [...files, this.#scratch, ...owned]) fs.lchownSync(path, uid, groups[0]!);
+    process.setgroups!(groups);
+    process.setgid!(groups[0]!);
+    process.setuid!(uid);
+  }
+
+  /** Runs `dkv restore --cluster`, and returns its output. `owned` becomes the user's. Throws ToolError. */
+  async #restore(words: readonly string[], zone = "UTC", ...owned: string[]): Promise<string> {
+    const { source } = this.#request;
+    const { system, stderr } = this.#environment;
+    const place = source?.place.replace(/^file:(\/\/)?/i, "");
+    const address = place?.startsWith("/")
+      ? system.pathOf(place)
+      : (place ?? this.#settings.config.get("backup-to"));
+    if (address === "")
+      throw new ToolError("its folder has no backup-to. Set that, or name a backup with --source");
+    const variables = this.#variables();
+    // AWS's own code for roles reads the process's variables.
+    if (variables["DKV_BACKUP_S3_ROLE"] === "yes") Object.assign(process.env, variables);
+    this.#becomeUser(address, owned);
+    let output = "";
+    let failure = "";
+    const status = await runRestore(
+      [address, "--cluster", ...(source ? ["--no-hold"] : []), ...words],
+      {
+        ...this.#environment,
+        ...{ variables, zone, userId: 0, ownerOf: () => 0 },
+        processMemory: new SystemProcessMemory(),
+        randomBytes: (count) => crypto.getRandomValues(new Uint8Array(count)),
+        signal: new AbortController().signal,
+        stdout: { write: (text) => (output += text) },
+        stderr: {
+          write(text) {
+            if (FAILURE.test(`${text}`)) failure = `${text}`.replace(FAILURE, "").trim();
+            else if (failure === "") stderr.write(text);
+          },
+        },
+      },
+    );
+    if (status !== 0) throw new ToolError(failure);
+    return output;
+  }
+}
