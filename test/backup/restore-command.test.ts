@@ -1,6 +1,7 @@
 /** One real round: a server backs up to a directory and is killed. The commands that read its backup run in this process. */
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import * as fs from "node:fs";
+import { withPasswords } from "../../src/app/backup/restore-cluster.ts";
 import { runRestore } from "../../src/app/backup/restore-command.ts";
 import { momentText } from "../../src/backup/restore/moment-text.ts";
 import { SystemClock } from "../../src/base/clock.ts";
@@ -110,6 +111,13 @@ test("a restore that continues keeps its moment, though '-1h' means another one 
   const again = await restoreHere(argv);
   expect(again.errors).toContain(`continuing to ${momentText(firstMs)}`);
   expect(await ask(scene.path("stopped"), "GET key")).toEqual(["first"]);
+});
+
+test("--own-password replaces only the passwords of the user default", () => {
+  const [old, fresh] = ["old", "new"].map((each) => `#${Bun.SHA256.hash(each, "hex")}`);
+  const users = new Map(["default", "app"].map((name) => [name, `on ${old} ${old} ~* -flushall`]));
+  expect([...withPasswords(users, ["new"]).values()]).toEqual([`on ${fresh} ~* -flushall`, users.get("app")!]);
+  expect(withPasswords(users, [])).toEqual(users);
 });
 
 test("a plan of --dry-run restores its set without ZooKeeper, and --no-hold writes nothing", async () => {

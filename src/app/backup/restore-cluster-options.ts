@@ -20,6 +20,7 @@ const NEEDS_CLUSTER = [
   "dryRun",
   "json",
   "plan",
+  "ownPassword",
 ] as const;
 
 /** A plan has the choices of these options. */
@@ -41,6 +42,7 @@ export interface ClusterFlags extends CopiesWish {
   readonly dryRun?: boolean | undefined;
   readonly json?: boolean | undefined;
   readonly plan?: string | undefined;
+  readonly ownPassword?: boolean | undefined;
 }
 
 export const CLUSTER_HELP = `
@@ -91,6 +93,7 @@ export function addClusterOptions(command: Command): Command {
         "plan",
       ]),
     )
+    .option("--own-password", "give a stored user default the requirepass of --config, in place of its passwords then")
     .option("--json", "with --dry-run: print them as a plan for --plan")
     .addOption(
       new Option("--plan <file>", "the output of --dry-run --json, in place of a moment").conflicts(

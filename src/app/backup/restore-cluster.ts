@@ -26,6 +26,7 @@ import {
   readRestoredCluster,
 } from "../../cluster/formation/restored-cluster.ts";
 import { setIdOf } from "../../cluster/formation/retired-set.ts";
+import type { StoredLines } from "../../store/directory/users-file.ts";
 import {
   type CopiesWish,
   type FixedRestore,
@@ -44,6 +45,8 @@ export interface ClusterRestoreParts extends FixingParts {
   /** True if the coordinator has zookeeper-auth. */
   readonly hasAuth: boolean;
   readonly history: string;
+  /** They replace those of a stored user default. Empty: it keeps its own. */
+  readonly passwords: readonly string[];
 }
 
 interface DoneSet {
@@ -213,11 +216,20 @@ function parsePlan(data: Uint8Array): RecordedPlan {
   }
 }
 
+/** The password of an earlier moment may have been retired since. The user's other rules stay, and so does `nopass`. */
+export function withPasswords(users: StoredLines, passwords: readonly string[]): StoredLines {
+  const rules = users.get("default");
+  if (rules === undefined || passwords.length === 0) return users;
+  const hashes = passwords.map((each) => ` #${Bun.SHA256.hash(each, "hex")}`).join("");
+  return new Map(users).set("default", rules.replace(/( #[0-9a-f]{64})+/, hashes));
+}
+
 async function makeCluster(
-  { repository, coordinator, clock }: ClusterRestoreParts,
+  { repository, coordinator, clock, passwords }: ClusterRestoreParts,
   { clusterId, plan }: FixedRestore,
 ): Promise<RestoredCluster> {
   const shape = await shapeOf(repository, plan);
+  const users = withPasswords(shape.users, passwords);
   const data = Buffer.from(JSON.stringify(plan));
-  return await makeRestoredCluster(coordinator, clock, { ...shape, clusterId }, data);
+  return await makeRestoredCluster(coordinator, clock, { ...shape, clusterId, users }, data);
 }

@@ -227,8 +227,10 @@ class RestoreRun {
       const named = given?.plan.history ?? flags.history ?? recorded;
       await this.#withBackup(named, wish, async (parts, history) => {
         const hasAuth = config.get("zookeeper-auth") !== "";
+        const own = [config.get("requirepass"), config.get("requirepass-also")].filter(Boolean);
+        const passwords = flags.ownPassword === true ? own : [];
         const restore = await ClusterRestore.open(
-          { ...parts, coordinator, history, hasAuth },
+          { ...parts, coordinator, history, hasAuth, passwords },
           flags,
           async () => given ?? (await this.#fix(parts, history, wish)),
         );

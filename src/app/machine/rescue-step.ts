@@ -26,8 +26,8 @@ import { Machine } from "./machine.ts";
 import { Service } from "./service.ts";
 
 const USER = "dkv";
-/** The directives that lead to the repository and to ZooKeeper. */
-const PASSED = ["backup-key-file", "backup-s3-*", "zookeeper*", "tls-*"];
+/** The directives that lead to the repository and to ZooKeeper, and the passwords for `--own-password`. */
+const PASSED = ["backup-key-file", "backup-s3-*", "zookeeper*", "tls-*", "requirepass*"];
 const FAILURE = /^(dkv|error): /;
 
 type Environment = Pick<SetupEnvironment, "system" | "clock" | "fileSystem" | "stderr" | "command">;
@@ -92,7 +92,7 @@ class RescueStep {
         );
       }
       case "found":
-        return await this.#restore(["--plan", this.#write("plan.json", JSON.stringify(task.plan))]);
+        return await this.#restore(["--own-password", "--plan", this.#write("plan.json", JSON.stringify(task.plan))]);
       case "fetch": {
         removeOtherFetches(fileSystem, directory, task.plan.clusterId);
         const place = fetchedPlaceOf(directory);

@@ -3,7 +3,8 @@ import { X509Certificate } from "node:crypto";
 import { isIP, isIPv6 } from "node:net";
 import { basename } from "node:path";
 import { listText } from "../../../base/text/figures.ts";
-import { checkHosts, signCertificate } from "../../setup/init-cluster.ts";
+import { namesOfMachine, signCertificate } from "../../setup/certificates.ts";
+import { checkHosts } from "../../setup/init-cluster.ts";
 import { ToolError } from "../../tool-error.ts";
 import type { ClusterFolder, MachineFolder } from "../folder/cluster-folder.ts";
 import { withDirective } from "../folder/settings-text.ts";
@@ -104,7 +105,8 @@ function withCertificate(folder: ClusterFolder, old: MachineFolder, host: string
         hint: `Put them back. With your own CA, first put a certificate for ${host} and its key into ${old.path}.`,
       },
     );
-  const signed = signCertificate(site.system, { certificate, key }, host);
+  const names = namesOfMachine(host, folder.certificates);
+  const signed = signCertificate(site.system, { certificate, key }, names);
   const both = old.files.has("zookeeper.pem") && Buffer.concat([signed.key, signed.certificate]);
   return folder.with([
     [`${host}/node.key`, signed.key],
@@ -120,8 +122,8 @@ function isFor(pem: string, host: string): boolean {
       (isIP(host) === 0 ? certificate.checkHost(host) : certificate.checkIP(host)) !== undefined
     );
   } catch {
-    // A new certificate mends that, too.
-    return false;
+    // The check of the machine's files names the damage.
+    return true;
   }
 }
 
