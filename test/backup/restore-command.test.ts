@@ -116,7 +116,10 @@ test("a restore that continues keeps its moment, though '-1h' means another one 
 test("--own-password replaces only the passwords of the user default", () => {
   const [old, fresh] = ["old", "new"].map((each) => `#${Bun.SHA256.hash(each, "hex")}`);
   const users = new Map(["default", "app"].map((name) => [name, `on ${old} ${old} ~* -flushall`]));
-  expect([...withPasswords(users, ["new"]).values()]).toEqual([`on ${fresh} ~* -flushall`, users.get("app")!]);
+  expect([...withPasswords(users, ["new"]).values()]).toEqual([
+    `on ${fresh} ~* -flushall`,
+    users.get("app")!,
+  ]);
   expect(withPasswords(users, [])).toEqual(users);
 });
 

@@ -93,7 +93,10 @@ export function addClusterOptions(command: Command): Command {
         "plan",
       ]),
     )
-    .option("--own-password", "give a stored user default the requirepass of --config, in place of its passwords then")
+    .option(
+      "--own-password",
+      "give a stored user default the requirepass of --config, in place of its passwords then",
+    )
     .option("--json", "with --dry-run: print them as a plan for --plan")
     .addOption(
       new Option("--plan <file>", "the output of --dry-run --json, in place of a moment").conflicts(

@@ -92,7 +92,11 @@ class RescueStep {
         );
       }
       case "found":
-        return await this.#restore(["--own-password", "--plan", this.#write("plan.json", JSON.stringify(task.plan))]);
+        return await this.#restore([
+          "--own-password",
+          "--plan",
+          this.#write("plan.json", JSON.stringify(task.plan)),
+        ]);
       case "fetch": {
         removeOtherFetches(fileSystem, directory, task.plan.clusterId);
         const place = fetchedPlaceOf(directory);

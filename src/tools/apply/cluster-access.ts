@@ -5,11 +5,7 @@ import { decodeReply } from "../client/reply-value.ts";
 import { errorOf, type ServerAddress } from "../client/resp-client.ts";
 import { judge } from "../cluster/check/verdict.ts";
 import { writerOf } from "../cluster/cluster-names.ts";
-import {
-  askedNodes,
-  ClusterCamera,
-  type ClusterPicture,
-} from "../cluster/cluster-picture.ts";
+import { askedNodes, ClusterCamera, type ClusterPicture } from "../cluster/cluster-picture.ts";
 import { changeMode, requireShardable } from "../cluster/mode-command.ts";
 import { failOver, forget } from "../cluster/operator-actions.ts";
 import type { ToolEnvironment } from "../environment.ts";

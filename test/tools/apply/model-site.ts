@@ -32,8 +32,8 @@ import {
   toFileSet,
   type World,
 } from "./model.ts";
-import { answerOf, noteRefusals } from "./model-secrets.ts";
 import { rescueOn } from "./model-rescue.ts";
+import { answerOf, noteRefusals } from "./model-secrets.ts";
 
 export class KilledError extends Error {}
 

@@ -93,7 +93,7 @@ const REPLACEMENTS: Scenario[] = [
     verify(bench, round) {
       expectAll(bench, 100 * round);
       const texts = [...readFolder(bench.path).files].flat().join();
-      expect(texts).not.toContain(round === 1 ? "db2" : "db1");
+      expect(texts).not.toMatch(round === 1 ? /\bdb2\b/ : /\bdb1\b/);
       expect(bench.world.outages.filter((each) => !each.startsWith("dkv-zookeeper"))).toEqual([]);
     },
     ...RESCUE,

@@ -32,7 +32,9 @@ function machineWith(settings: string, key: string) {
   // The step would keep another user for the rest of this process.
   const system = Object.assign(new FolderMachine(root, "db1"), { userIdOf: () => undefined });
   const conf = `dir /var/lib/dkv/data\nbackup-key-file /etc/dkv/backup.key\n${settings}\n`;
-  const files = new Map(Object.entries({ "dkv.conf": Buffer.from(conf), "backup.key": Buffer.from(key) }));
+  const files = new Map(
+    Object.entries({ "dkv.conf": Buffer.from(conf), "backup.key": Buffer.from(key) }),
+  );
   const notes: string[] = [];
   const environment = {
     ...{ system, clock: new SystemClock(), fileSystem: new DiskFileSystem(), command: "dkv" },
@@ -55,9 +57,9 @@ test("a set is fetched beside the data or within a linked directory, and enters 
     fs.mkdirSync(repository, { recursive: true });
     await backUp(`source-${isLinked}`, "--backup-to", repository);
     if (isLinked) fs.symlinkSync(fs.mkdtempSync(`${data}-volume`), data);
-    await expect(rescue.planRestore({ ...NEWEST, options: ["--at", "2020-01-01T00:00Z"] })).rejects.toThrow(
-      /^db1: cannot restore: .*The nearest moment/s,
-    );
+    await expect(
+      rescue.planRestore({ ...NEWEST, options: ["--at", "2020-01-01T00:00Z"] }),
+    ).rejects.toThrow(/^db1: cannot restore: .*The nearest moment/s);
     await rescue.fetchSet(await rescue.planRestore(NEWEST), 1);
     const restore = await rescue.planRestore(NEWEST);
     const { clusterId } = restore;
@@ -72,7 +74,9 @@ test("a set is fetched beside the data or within a linked directory, and enters 
     expect((await rescue.describe()).restored).toEqual({ clusterId, stage: "entering" });
     for (const _ of [1, 2]) await rescue.enterSet();
     expect((await rescue.describe()).restored).toEqual({ clusterId, stage: "entered" });
-    expect(fs.readdirSync(data)).toEqual(expect.arrayContaining(["IDENTITY", "RESTORED", "tables"]));
+    expect(fs.readdirSync(data)).toEqual(
+      expect.arrayContaining(["IDENTITY", "RESTORED", "tables"]),
+    );
 
     const member = {
       ...{ nodeId: clusterId, clusterId, setId: clusterId, incarnation: 1, marksFrom: null },
@@ -84,23 +88,26 @@ test("a set is fetched beside the data or within a linked directory, and enters 
   }
 });
 
-test.skipIf(whyNoMoto() !== "")("staging only reads the source's bucket, with the source's keys", async () => {
-  const s3 = await S3Server.moto();
-  const mock = await MockS3.start(s3.endpoint);
-  try {
-    const place = `s3://${S3_BUCKET}/production`;
-    await backUp("production", "--backup-to", place, ...s3.flags("--backup-", s3.endpoint));
-    const methods = new Set<string>();
-    mock.onRequest = ({ method }) => methods.add(method);
-    const settings = `backup-to s3://${S3_BUCKET}/staging\nbackup-s3-endpoint ${mock.endpoint}`;
-    const { rescue, notes } = machineWith(settings, "7".repeat(64));
-    const source = { place, credentials: base64(fs.readFileSync(s3.credentialsFile)) };
-    await expect(rescue.planRestore(NEWEST, source)).rejects.toThrow("key");
-    const keyed = { ...source, key: base64(KEY) };
-    await rescue.fetchSet(await rescue.planRestore(NEWEST, keyed), 1, keyed);
-    expect([notes.at(-1), [...methods]]).toEqual([expect.stringContaining("2 keys"), ["GET"]]);
-  } finally {
-    mock.stop();
-    await s3.stop();
-  }
-});
+test.skipIf(whyNoMoto() !== "")(
+  "staging only reads the source's bucket, with the source's keys",
+  async () => {
+    const s3 = await S3Server.moto();
+    const mock = await MockS3.start(s3.endpoint);
+    try {
+      const place = `s3://${S3_BUCKET}/production`;
+      await backUp("production", "--backup-to", place, ...s3.flags("--backup-", s3.endpoint));
+      const methods = new Set<string>();
+      mock.onRequest = ({ method }) => methods.add(method);
+      const settings = `backup-to s3://${S3_BUCKET}/staging\nbackup-s3-endpoint ${mock.endpoint}`;
+      const { rescue, notes } = machineWith(settings, "7".repeat(64));
+      const source = { place, credentials: base64(fs.readFileSync(s3.credentialsFile)) };
+      await expect(rescue.planRestore(NEWEST, source)).rejects.toThrow("key");
+      const keyed = { ...source, key: base64(KEY) };
+      await rescue.fetchSet(await rescue.planRestore(NEWEST, keyed), 1, keyed);
+      expect([notes.at(-1), [...methods]]).toEqual([expect.stringContaining("2 keys"), ["GET"]]);
+    } finally {
+      mock.stop();
+      await s3.stop();
+    }
+  },
+);

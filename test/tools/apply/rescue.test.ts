@@ -43,7 +43,11 @@ test.each<[Partial<ApplyFlags>, string, (bench: Bench) => unknown]>([
   [{ restore: true, source: "main" }, "is no place of a backup", intact],
   [{ restore: true, sourceKey: "key" }, "need --source", intact],
   [{ restore: true, source: "/other", sourceKey: "/absent" }, "cannot read /absent", intact],
-  [{ restore: true }, "needs cluster-slot-hash crc16", (it) => it.set("cluster-slot-hash", "crc32")],
+  [
+    { restore: true },
+    "needs cluster-slot-hash crc16",
+    (it) => it.set("cluster-slot-hash", "crc32"),
+  ],
   [{ restore: true }, "free, and the backup needs", (bench) => write(bench, 2e9)],
   [
     { restore: true },
@@ -85,7 +89,9 @@ test("--from keeps the other sets of a sharded cluster running, and refuses if o
   write(bench, 100);
   const hopeless = bench.copy();
   lose(hopeless, "db2", "db3", "db4", "db5", "db6");
-  expect((await apply(hopeless, { from: ["db1"] })).text).toContain("the data of replica set set 2");
+  expect((await apply(hopeless, { from: ["db1"] })).text).toContain(
+    "the data of replica set set 2",
+  );
   loseTwo(bench);
   expect((await apply(bench, { from: ["db1"] })).exitCode).toBe(0);
   expect([bench.world.stops, bench.world.violations]).toEqual([["db1 dkv-zookeeper"], []]);
@@ -161,7 +167,9 @@ test("a new name changes only that name, and gets its own certificate", () => {
   const renamed = withNewNames(readFolder(bench.path), { replace }, new ModelSite(bench.world));
   const folder = withZookeeperPath(withZookeeperPath(renamed, "0".repeat(40)), "a".repeat(40));
   const fresh = folder.machine("db5")!;
-  expect(fresh.settings.get("zookeeper")).toBe("[2001:db8::4]:2181,db11:2181,db5:2181/dkv-aaaaaaaa");
+  expect(fresh.settings.get("zookeeper")).toBe(
+    "[2001:db8::4]:2181,db11:2181,db5:2181/dkv-aaaaaaaa",
+  );
   expect([1, 2, 3].map((id) => fresh.zookeeperSetting(`server.${id}`))).toEqual(
     ["[2001:db8::4]", "db11", "0.0.0.0"].map((host) => `${host}:2888:3888`),
   );

@@ -302,7 +302,7 @@ function notesOf(context: Context, restore: RestorePlan): string[] {
   const bytes = tableBytes.reduce((sum, each) => sum + each, 0);
   return [
     `This restores ${source?.place ?? nodes[0]!.settings.get("backup-to")} as it was at ${timeText(plan.momentMs)}, as a new cluster on ${hostsText(nodes)}.`,
-    `History ${plan.history}: ${counted(plan.sets.length, "replica set")}, ${bytesText(bytes)} of tables and their log, ${plan.hasUsers ? "with" : "without"} stored users.`,
+    `History ${plan.history}: ${counted(plan.sets.length, "replica set")}, ${bytes > 0 ? `over ${bytesText(bytes)}, ` : ""}${plan.hasUsers ? "with" : "without"} stored users.`,
     ...(used.length > 0
       ? [
           `THE PRESENT DATA of ${hostsText(used)} IS MOVED ASIDE, with all writes after that moment. Clients are disconnected at the switch, once the backup is fetched.`,
