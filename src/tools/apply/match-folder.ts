@@ -89,7 +89,7 @@ function strayFiles({ folder, states }: ProcedureContext): string[] {
 /** Returns the plan for a cluster that has begun. */
 export async function planChanges(context: ProcedureContext): Promise<Plan> {
   const { folder } = context;
-  const { isServing } = await context.cluster.look();
+  const { isServing, problem } = await context.cluster.look();
   if (isServing || folder.record.cluster !== "beginning") requireSurvivors(context, isServing);
   requireSameSecrets(context);
   const steps = await rollSteps(context);
@@ -97,6 +97,7 @@ export async function planChanges(context: ProcedureContext): Promise<Plan> {
   const notes = failing.map(
     ({ finding, text }) => `The check fails now${finding ? ` (${finding})` : ""}: ${text}`,
   );
+  if (problem !== undefined) notes.push(`No node answers this machine: ${problem}`);
   return { notes: [...strayFiles(context), ...notes], steps };
 }
 

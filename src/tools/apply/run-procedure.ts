@@ -67,10 +67,15 @@ function requireNoRescue(
 }
 
 /** From then on, the folder begins no other cluster. */
-async function noteCluster({ folder, cluster }: ProcedureContext): Promise<void> {
+async function noteCluster({ folder, cluster, site }: ProcedureContext): Promise<void> {
   if (readFolder(folder.path).record.cluster === "begun" || !(await cluster.look()).isServing)
     return;
-  storeRecord(folder.path, { cluster: "begun" });
+  try {
+    storeRecord(folder.path, { cluster: "begun" });
+  } catch (error) {
+    if (!(error instanceof ToolError)) throw error;
+    site.say(`The folder cannot note that its cluster has begun: ${error.message}`);
+  }
 }
 
 async function carryOut<Flags extends RunFlags>(

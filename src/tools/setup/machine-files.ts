@@ -71,7 +71,7 @@ export function dkvConf(plan: SetupPlan, index: number): string {
     plan.backupTo === undefined
       ? "# backup-to s3://bucket/dkv"
       : `backup-to ${quoteArgument(plan.backupTo)}`;
-  return framed(`# After a change, on one machine at a time: systemctl restart dkv
+  return framed(`# Edit this file in the folder of dkv cluster init, and run: dkv cluster apply
 include secrets.conf
 dir ${PLACES.data}
 redis-compatibility 7.4

@@ -15,10 +15,12 @@ export async function askSecret(
 ): Promise<string | undefined> {
   // Without an output, readline echoes nothing.
   const lines = readline.createInterface({ input: stdin, terminal: true, historySize: 0 });
+  const answer = new Promise<string | undefined>((resolve) => {
+    lines.once("line", resolve).once("close", () => resolve(undefined));
+  });
   stderr.write(question);
   try {
-    for await (const line of lines) return line;
-    return undefined;
+    return await answer;
   } finally {
     lines.close();
     stderr.write("\n");

@@ -50,6 +50,8 @@ export class Bench {
   readonly path = join(fs.mkdtempSync(scratchPath("bench-")), "dkv-cluster");
   world: World = emptyWorld([...HOSTS, ...LATER_HOSTS]);
   programs: readonly ModelProgram[] = [];
+  /** To the question before a plan runs. */
+  answer = true;
 
   /** The machines are empty. */
   static afterInit(plan: Partial<SetupPlan> = {}): Bench {
@@ -94,6 +96,7 @@ export class Bench {
     flags: Partial<Flags>,
     site = new ModelSite(this.world, this.programs),
   ): Promise<Outcome> {
+    site.answer &&= this.answer;
     try {
       await runProcedure(procedure, this.path, { wait: WAIT_MS, ...flags } as Flags, site);
       return { exitCode: 0, text: site.lines.join("\n"), site };

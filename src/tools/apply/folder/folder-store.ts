@@ -17,7 +17,7 @@ export const FILE_BYTES_MAX = 1024 * 1024;
 /** Left by editors, file managers and merges. */
 const LITTER =
   /^[.#]|~$|\.(bak|orig|rej|swp|swo|tmp|save|old)$|^(Thumbs\.db|desktop\.ini)$|:Zone\.Identifier$/i;
-const TEXT = /\.(conf|cfg|pem|acl)$|^(myid|node\.key)$/;
+const TEXT = /\.(conf|cfg|pem|acl)$|^(myid|node\.key|backup.*\.key)$/;
 /** A folder without one of these is the operator's own. */
 const MACHINE_FILE = /\.conf$|^(zoo\.cfg|myid)$/;
 

@@ -19,8 +19,8 @@ export function wordsOfLines(text: string): (string[] | undefined)[] {
 export class FolderSettings {
   /** In the order in which they apply. An include from outside the folder is left out. */
   readonly lines: Assignment[] = [];
-  /** The places of the lines with unbalanced quotes. */
-  readonly unreadable: string[] = [];
+  /** Each begins with file and line. */
+  readonly #problems: string[] = [];
   readonly #path: string;
   readonly #files: ReadonlyMap<string, Buffer>;
 
@@ -36,16 +36,18 @@ export class FolderSettings {
     for (const [at, words] of wordsOfLines(decodeText(this.#files.get(file)!)).entries()) {
       const place = `${join(this.#path, file)}:${at + 1}`;
       const [name, ...args] = words ?? [];
-      if (words === undefined) this.unreadable.push(place);
+      if (words === undefined) this.#problems.push(`${place}: unbalanced quotes`);
       if (name === undefined) continue;
       if (name.toLowerCase() !== INCLUDE) this.lines.push({ name, args, place, source: "file" });
-      else for (const each of this.#included(args, stack)) this.#read([...stack, each]);
+      else for (const each of this.#included(args, stack, place)) this.#read([...stack, each]);
     }
   }
 
-  #included(patterns: readonly string[], stack: readonly string[]): string[] {
+  #included(patterns: readonly string[], stack: readonly string[], place: string): string[] {
     const names = [...this.#files.keys()].filter((name) => !stack.includes(name)).sort();
     return patterns.flatMap((pattern) => {
+      if (/^[^/*?[]+$/.test(pattern) && !this.#files.has(pattern))
+        this.#problems.push(`${place}: the folder has no ${pattern}`);
       const glob = new Bun.Glob(posix.resolve(PLACES.settings, pattern));
       return names.filter((name) => glob.match(`${PLACES.settings}/${name}`));
     });
@@ -63,9 +65,8 @@ export class FolderSettings {
 
   /** Throws ToolError with file and line. */
   requireReadable(): void {
-    const [place] = this.unreadable;
-    if (place !== undefined)
-      throw new ToolError(`${place}: unbalanced quotes`, { hint: "Correct that line." });
+    const [problem] = this.#problems;
+    if (problem !== undefined) throw new ToolError(problem, { hint: "Correct that line." });
   }
 }
 

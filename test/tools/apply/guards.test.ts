@@ -1,0 +1,337 @@
+import { afterAll, beforeAll, beforeEach, describe, expect, test } from "bun:test";
+import { X509Certificate } from "node:crypto";
+import * as fs from "node:fs";
+import { join } from "node:path";
+import { readFolder, storeFolder } from "../../../src/tools/apply/folder/folder-store.ts";
+import {
+  Bench,
+  HOSTS,
+  LATER_HOSTS,
+  NEW,
+  OLD,
+  type Outcome,
+  packageOf,
+  removeBenches,
+} from "./bench.ts";
+import { emptyMachine, FATAL_SETTING } from "./model.ts";
+
+let serving: Bench;
+let bench: Bench;
+
+beforeAll(async () => {
+  serving = await Bench.serving();
+});
+beforeEach(() => {
+  bench = serving.copy();
+});
+afterAll(removeBenches);
+
+const machine = (host: string) => bench.world.machines[host]!;
+
+async function expectEnd(
+  run: Promise<Outcome>,
+  exitCode: number,
+  ...parts: string[]
+): Promise<string> {
+  const outcome = await run;
+  expect(outcome.exitCode, outcome.text).toBe(exitCode);
+  for (const part of parts) expect(outcome.text).toContain(part);
+  return outcome.text;
+}
+
+async function expectRefusal(
+  flags: Parameters<Bench["apply"]>[0],
+  ...parts: string[]
+): Promise<string> {
+  const filesOf = () =>
+    Object.values(bench.world.machines).map(({ files, version }) => [{ ...files }, version]);
+  const before = filesOf();
+  const text = await expectEnd(bench.apply(flags), 2, ...parts);
+  expect([filesOf(), bench.world.stops]).toEqual([before, []]);
+  return text;
+}
+
+function lose(...hosts: string[]): void {
+  for (const host of hosts) bench.world.machines[host] = emptyMachine(host);
+  bench.pass(1);
+}
+
+describe("cluster apply", () => {
+  test("restarts only what has changed, the primary and ZooKeeper's leader last", async () => {
+    Object.assign(bench.world, { primary: "db2", leader: "db1" });
+    bench.set("maxclients", "500", ["db2", "db3"]);
+    bench.edit("db1/dkv.conf", (text) => `${text}# a comment\n`);
+    for (const host of ["db1", "db2"])
+      bench.edit(`${host}/zoo.cfg`, (text) => `${text}maxClientCnxns=99\n`);
+    await expectEnd(bench.apply(), 0, "+ maxclients 500", "only in comments");
+    expect(bench.world.stops).toEqual([
+      "db3 dkv",
+      "db2 dkv",
+      "db2 dkv-zookeeper",
+      "db1 dkv-zookeeper",
+    ]);
+    expect(bench.world.outages).toEqual([]);
+  });
+
+  test("shows a change by hand without its secrets, and keeps the former file and unknown ones", async () => {
+    const { files } = machine("db2");
+    files["secrets.conf"] += "requirepass hunter2\n# hunter3\nhunter4\n";
+    files["mine.pem"] = "mine\n";
+    const text = await expectEnd(
+      bench.apply(),
+      0,
+      "secrets.conf was changed on the machine",
+      "- requirepass ***",
+      "db2 keeps",
+    );
+    expect(text).not.toContain("hunter");
+    expect([machine("db2").replaced[0]!["secrets.conf"], files["mine.pem"]]).toEqual([
+      expect.stringContaining("hunter2"),
+      "mine\n",
+    ]);
+  });
+
+  test("takes away a file that it has installed, once the folder lacks it", async () => {
+    fs.writeFileSync(join(bench.path, "db2/more.conf"), "maxclients 5\n");
+    await bench.apply();
+    fs.rmSync(join(bench.path, "db2/more.conf"));
+    await expectEnd(bench.apply(), 0, "no longer in the folder");
+    expect(machine("db2").files).not.toHaveProperty(["more.conf"]);
+  });
+
+  test("stops at a node that does not come back, and applies the fix although the check fails", async () => {
+    bench.set(...(FATAL_SETTING.split(" ") as [string, string]));
+    await expectEnd(bench.apply(), 1, "dkv on db2 is starting", "journalctl -eu dkv");
+    await expectEnd(bench.apply(), 1, "continues without db3");
+    expect(bench.world.stops).toEqual(["db2 dkv"]);
+    bench.set("maxclients", "2000");
+    await expectEnd(bench.apply(), 0);
+    expect(bench.world.outages).toEqual([]);
+  });
+
+  test("names --despite for a finding that the change fixes", async () => {
+    bench.world.findings["clients-near-limit"] = "maxclients 20000";
+    bench.set("maxclients", "20000");
+    await expectEnd(bench.apply(), 1, "The check fails now", "--despite clients-near-limit");
+    expect(bench.world.stops).toEqual([]);
+    await expectEnd(bench.apply({ despite: ["clients-near-limit"] }), 0);
+  });
+
+  test("restarts no ZooKeeper server while another is outside the quorum, although the nodes do not know", async () => {
+    bench.edit("db2/zoo.cfg", (text) => `${text}maxClientCnxns=99\n`);
+    machine("db3").services["dkv-zookeeper"]!.ticks = -1000;
+    await expectEnd(bench.apply(), 1, "no majority without db2");
+    expect(bench.world.stops).toEqual([]);
+  });
+
+  test("sets up one empty machine of a cluster that serves", async () => {
+    lose("db3");
+    await expectRefusal({}, "db3 has no dkv", "--package");
+    await expectEnd(bench.apply({ package: packageOf(NEW) }), 0);
+  });
+
+  test("works with the operator's own ZooKeeper, and a backup in S3", async () => {
+    bench = await Bench.serving(OLD, { zookeeper: "zk1,zk2,zk3/dkv", backupTo: "s3://bucket/dkv" });
+    await expectEnd(bench.apply({ package: packageOf(NEW) }), 0);
+    expect(bench.world.stops).toEqual(["db2 dkv", "db3 dkv", "db1 dkv"]);
+  });
+
+  test("finds nothing to do on machines that were set up by hand, and notes that they have a cluster", async () => {
+    fs.rmSync(join(bench.path, "state.json"));
+    for (const host of HOSTS) machine(host).applied = {};
+    await expectEnd(bench.apply(), 0, "Nothing to do");
+    expect(readFolder(bench.path).record.cluster).toBe("begun");
+  });
+
+  test("changes nothing if the answer is no", async () => {
+    bench.set("maxclients", "500");
+    bench.answer = false;
+    await expectEnd(bench.apply(), 1, "nothing was changed");
+    expect(bench.world.stops).toEqual([]);
+  });
+});
+
+describe("cluster apply refuses", () => {
+  test.each([[HOSTS], [["db1", "db2"]]])(
+    "to begin a cluster in place of a lost one, without %p",
+    async (hosts) => {
+      lose(...hosts);
+      await expectRefusal({ package: packageOf(NEW) }, "--restore", "--from");
+    },
+  );
+
+  test("to begin a cluster beside the backup of a folder that has no record", async () => {
+    fs.rmSync(join(bench.path, "state.json"));
+    lose(...HOSTS);
+    for (const _ of [1, 2])
+      await expectEnd(bench.apply({ package: packageOf(NEW) }), 1, "--restore");
+    bench.pass(10);
+    expect(bench.world.begun).not.toContain("cluster");
+  });
+
+  test("a package that cannot read the data of any one machine", async () => {
+    machine("db3").services["dkv"]!.data!.format = 10;
+    await expectRefusal({ package: packageOf("0.10.0") }, "format 10", "0.11.0 or later");
+  });
+
+  test("a file that is no package", async () => {
+    await expectRefusal({ package: join(bench.path, "password") }, "no .deb");
+    const cutShort = join(bench.path, "short.deb");
+    fs.writeFileSync(cutShort, fs.readFileSync(packageOf(NEW)).subarray(0, -20));
+    await expectRefusal({ package: cutShort }, "cut short");
+  });
+
+  test("a second operator, and frees its own locks", async () => {
+    machine("db2").lockHolder = "ann@laptop";
+    await expectRefusal({}, "ann@laptop");
+    expect(machine("db1").lockHolder).toBeUndefined();
+  });
+
+  test("a copy of the folder from before a restore by hand", async () => {
+    machine("db1").files["dkv.conf"] = machine("db1").files["dkv.conf"]!.replace(
+      /^zookeeper .*/m,
+      "$&-restored",
+    );
+    await expectRefusal({}, "/dkv-restored on db1");
+  });
+
+  test("a new password, which is the work of rotate", async () => {
+    for (const host of HOSTS)
+      bench.edit(`${host}/secrets.conf`, (text) =>
+        text.replace(/requirepass .*/, "requirepass new"),
+      );
+    await expectRefusal({}, "cluster rotate password");
+  });
+
+  test("the folder of another cluster", async () => {
+    const { world } = bench;
+    bench = Object.assign(Bench.afterInit(), { world });
+    await expectRefusal({}, "db1 belongs to another cluster");
+  });
+
+  test("a machine with data, but without settings", async () => {
+    machine("db2").files = {};
+    await expectRefusal({}, "the data of another server");
+  });
+
+  test.each([
+    [
+      "db2/dkv.conf",
+      (text: string) => text.replace("peer-port", "peer-prot"),
+      /db2\/dkv.conf:\d+: .*peer-prot/,
+    ],
+    ["db2/dkv.conf", (text: string) => `${text}logfile "a\n`, /db2\/dkv.conf:\d+: unbalanced/],
+    ["db2/dkv.conf", (text: string) => `${text}maxclients\u00a0500\n`, /db2\/dkv.conf:\d+: /],
+    [
+      "db2/dkv.conf",
+      (text: string) => text.slice(0, 200),
+      /db2\/dkv.conf:\d+: the file is cut short/,
+    ],
+    [
+      "db2/dkv.conf",
+      (text: string) => text.replace("ip db2", "ip db1"),
+      /db2\/dkv.conf:\d+: .* db1:6379/,
+    ],
+    [
+      "db2/dkv.conf",
+      (text: string) => text.replace("include secrets", "include secret"),
+      /db2\/dkv.conf:\d+: .*secret.conf/,
+    ],
+    ["db3/secrets.conf", (text: string) => `${text}hunter2\n`, /db3\/secrets.conf:7: /],
+    [
+      "db3/zoo.cfg",
+      (text: string) => text.replace("=500", "=500 # ms"),
+      /db3\/zoo.cfg:\d+: .*comment/,
+    ],
+    ["db3/myid", () => "2", /db3\/myid:1: /],
+    ["state.json", () => "{", /state.json is damaged/],
+  ])("a mistake in %s, with its place", async (file, change, message) => {
+    bench.edit(file, change);
+    for (const host of HOSTS) machine(host).answers = false;
+    const text = await expectRefusal({});
+    expect(text).toMatch(message);
+    expect(text).not.toContain("hunter2");
+  });
+});
+
+describe("the folder", () => {
+  test.each([
+    ["a byte order mark", (text: string) => `\ufeff${text}`],
+    ["CRLF", (text: string) => text.replaceAll("\n", "\r\n")],
+    ["CR", (text: string) => text.replaceAll("\n", "\r")],
+    ["no last newline", (text: string) => text.trimEnd()],
+    ["UTF-16", (text: string) => Buffer.from(`\ufeff${text}`, "utf16le")],
+  ])("means the same with %s", async (_, save) => {
+    for (const path of readFolder(bench.path).files.keys()) bench.edit(path, save);
+    await expectEnd(bench.apply(), 0, "Nothing to do");
+  });
+
+  test("may have what editors and file managers leave", async () => {
+    for (const name of [
+      ".DS_Store",
+      "dkv.conf~",
+      "#dkv.conf#",
+      ".dkv.conf.swp",
+      "dkv.conf.bak",
+      "Thumbs.db",
+    ])
+      for (const folder of ["", "db1"]) fs.writeFileSync(join(bench.path, folder, name), "x");
+    fs.symlinkSync("ann@laptop.77", join(bench.path, "db1/.#dkv.conf"));
+    fs.cpSync(join(bench.path, "db1"), join(bench.path, "db1.bak"), { recursive: true });
+    fs.mkdirSync(join(bench.path, "notes"));
+    await expectEnd(bench.apply(), 0, "Nothing to do");
+  });
+
+  test("has an edit whole, also if its process was killed after the first file", () => {
+    const edit = { password: btoa("new\n"), "db1/myid": btoa("7\n"), "backup.key": null };
+    fs.writeFileSync(join(bench.path, ".edit"), JSON.stringify(edit));
+    bench.edit("password", () => "new\n");
+    const folder = readFolder(bench.path);
+    expect([folder.text("db1/myid"), folder.text("backup.key")]).toEqual(["7\n", undefined]);
+    const kept = storeFolder(folder.with([["password", "newer\n"]]))!;
+    const read = (...parts: string[]) => fs.readFileSync(join(...parts), "utf8");
+    expect([
+      read(bench.path, "db1/myid"),
+      read(bench.path, "password"),
+      read(kept, "password"),
+    ]).toEqual(["7\n", "newer\n", "new\n"]);
+    expect(fs.statSync(join(bench.path, "password")).mode & 0o077).toBe(0);
+  });
+});
+
+describe("cluster apply --add", () => {
+  const add = { add: LATER_HOSTS };
+
+  test("says that the cluster becomes sharded, and gives each machine its zone and certificate", async () => {
+    bench = await Bench.serving(NEW, { tls: true, zones: ["a", "b", "c"] });
+    await expectRefusal({ ...add, package: packageOf(NEW) }, "--zones");
+    await expectEnd(
+      bench.apply({ ...add, zones: ["a", "b", "it's $c"], package: packageOf(NEW) }),
+      0,
+      "BECOMES SHARDED",
+    );
+    const folder = readFolder(bench.path);
+    const { settings, files, services } = folder.machine("db6")!;
+    const certificate = new X509Certificate(files.get("node.pem")!);
+    expect([
+      settings.get("availability-zone"),
+      services.length,
+      certificate.checkHost("db6"),
+    ]).toEqual(["it's $c", 1, "db6"]);
+    expect(certificate.verify(new X509Certificate(folder.files.get("ca.pem")!).publicKey)).toBe(
+      true,
+    );
+  });
+
+  test("leaves the mode alone for a single spare", async () => {
+    await expectEnd(bench.apply({ add: ["db4"], package: packageOf(NEW) }), 0);
+    expect(bench.world.mode).toBe("plain");
+  });
+
+  test("leaves the folder alone if a name is wrong", async () => {
+    await expectRefusal({ add: ["db4", "db 5"] }, "'db 5'");
+    await expectRefusal({ add: ["db4", "db9"] }, "cannot reach db9");
+    await expectRefusal({ add: ["db3"], zones: ["a", "b"] }, "--zones");
+    expect(readFolder(bench.path).machines.length).toBe(3);
+  });
+});
