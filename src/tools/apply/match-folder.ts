@@ -7,7 +7,7 @@ import type { MachineFolder } from "./folder/cluster-folder.ts";
 import { storeRecord } from "./folder/folder-store.ts";
 import type { MachineService } from "./folder/services.ts";
 import { requireProgram, sessionOf } from "./machine-steps.ts";
-import type { ApplyProcedure, Plan, ProcedureContext, Step } from "./procedure.ts";
+import type { ApplyProcedure, ProcedureContext, ProcedurePlan, Step } from "./procedure.ts";
 import { requireOwnMachine, requireSameSecrets, requireSecondSecrets } from "./refusals.ts";
 import { observeAll, prepareSteps, rollSteps } from "./rolling.ts";
 import { checkCluster } from "./waiting.ts";
@@ -62,7 +62,7 @@ function beginStep(context: ProcedureContext): Step {
   };
 }
 
-function firstSetUp(context: ProcedureContext): Plan {
+function firstSetUp(context: ProcedureContext): ProcedurePlan {
   const { machines } = context.folder;
   const starts = machines.map(
     ({ host, services }) => `then ${host}: start ${listText(services.map(({ unit }) => unit))}`,
@@ -87,7 +87,7 @@ function strayFiles({ folder, states }: ProcedureContext): string[] {
 }
 
 /** Returns the plan for a cluster that has begun. */
-export async function planChanges(context: ProcedureContext): Promise<Plan> {
+export async function planChanges(context: ProcedureContext): Promise<ProcedurePlan> {
   const { folder } = context;
   const { isServing, problem } = await context.cluster.look();
   if (isServing || folder.record.cluster !== "beginning") requireSurvivors(context, isServing);

@@ -22,7 +22,7 @@ export interface Step {
   run(): Promise<readonly Step[] | undefined> | Promise<void>;
 }
 
-export interface Plan {
+export interface ProcedurePlan {
   /** Sentences above the steps: what the procedure does, and what it costs. */
   readonly notes: readonly string[];
   /** Empty if there is nothing to do. */
@@ -86,7 +86,7 @@ export interface Procedure<Flags extends RunFlags = RunFlags> {
   /** Returns true if the procedure can do without this machine. Default: it needs all. */
   canLack?(host: string, flags: Flags): boolean;
   /** Changes nothing. Throws ToolError to refuse. */
-  plan(context: ProcedureContext<Flags>): Promise<Plan>;
+  plan(context: ProcedureContext<Flags>): Promise<ProcedurePlan>;
 }
 
 export interface ApplyFlags extends RunFlags {

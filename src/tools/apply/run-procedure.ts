@@ -7,12 +7,19 @@ import type { ClusterFolder } from "./folder/cluster-folder.ts";
 import { differingPaths, readFolder, storeRecord } from "./folder/folder-store.ts";
 import { readPackage } from "./machine/debian-package.ts";
 import { MachineLostError, type MachineSession } from "./machine/machine-session.ts";
-import type { Plan, Procedure, ProcedureContext, RunFlags, Site, Step } from "./procedure.ts";
+import type {
+  Procedure,
+  ProcedureContext,
+  ProcedurePlan,
+  RunFlags,
+  Site,
+  Step,
+} from "./procedure.ts";
 import { observeAll } from "./rolling.ts";
 
 type Terminal = Pick<Site, "say" | "clock">;
 
-export function printPlan({ notes, steps }: Plan, { say }: Pick<Site, "say">): void {
+export function printPlan({ notes, steps }: ProcedurePlan, { say }: Pick<Site, "say">): void {
   for (const note of notes) say(note);
   if (steps.length > 0) say(`The plan has ${counted(steps.length, "step")}:`);
   for (const [at, { title, details = [] }] of steps.entries()) {

@@ -17,7 +17,13 @@ import { differingPaths, storeFolder } from "../apply/folder/folder-store.ts";
 import { directiveOf, wordsOfLines } from "../apply/folder/settings-text.ts";
 import { compareMachine } from "../apply/machine-change.ts";
 import { requireMachines } from "../apply/match-folder.ts";
-import type { Plan, Procedure, ProcedureContext, RunFlags, Step } from "../apply/procedure.ts";
+import type {
+  Procedure,
+  ProcedureContext,
+  ProcedurePlan,
+  RunFlags,
+  Step,
+} from "../apply/procedure.ts";
 import { requireSameSecrets, SECOND_SECRETS_SINCE } from "../apply/refusals.ts";
 import { observeAll, rollSteps } from "../apply/rolling.ts";
 import { checkCluster, waitUntil } from "../apply/waiting.ts";
@@ -156,7 +162,7 @@ function pauseWords({ name, pause }: Rotation, folder: ClusterFolder): string[] 
 }
 
 /** Returns the steps from the folder's round up to the pause or the end. */
-function planRounds(rotation: Rotation, context: RotateContext): Omit<Plan, "notes"> {
+function planRounds(rotation: Rotation, context: RotateContext): Omit<ProcedurePlan, "notes"> {
   const { name, rounds, pause } = rotation;
   let { folder } = context;
   const begun = folder.record.rotation;
@@ -179,7 +185,7 @@ function planRounds(rotation: Rotation, context: RotateContext): Omit<Plan, "not
   return { steps: [...steps, storeStep("note the end in the folder", ended)], lastWords: words };
 }
 
-async function plan(rotation: Rotation, given: RotateContext): Promise<Plan> {
+async function plan(rotation: Rotation, given: RotateContext): Promise<ProcedurePlan> {
   const { name, pause, rounds } = rotation;
   const { folder, flags } = given;
   const despite = [...(flags.despite ?? []), ...(rotation.mends ?? [])];

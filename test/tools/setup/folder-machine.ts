@@ -68,6 +68,15 @@ export class FolderMachine extends LocalSystem {
   override create: LocalSystem["create"] = (path, ...rest) =>
     super.create(this.pathOf(path), ...rest);
 
+  override withScratch<T>(action: (directory: string) => T): T {
+    const directory = fs.mkdtempSync(join(this.#scratch, "scratch-"));
+    try {
+      return action(directory);
+    } finally {
+      fs.rmSync(directory, { recursive: true });
+    }
+  }
+
   override holdersOf(port: number): PortHolder[] {
     const words = this.listeners.get(port);
     return words === undefined ? [] : [{ userId: 0, process: { id: 77, words } }];

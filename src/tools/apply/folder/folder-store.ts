@@ -4,8 +4,14 @@
  * An edit of several files is atomic: it is first stored whole in `.edit`, which counts from then on, and the next store
  * completes it. The former files go to `.replaced/<number>/`.
  */
-import * as fs from "node:fs";
-import { basename, dirname, join } from "node:path";
+import { join } from "node:path";
+import {
+  listSorted,
+  readPrivateFile,
+  removePrivateFile,
+  replacePrivateFile,
+  statsOf,
+} from "../../../base/disk/private-files.ts";
 import { utf8BytesOf } from "../../../base/disk/text-file.ts";
 import { ToolError } from "../../tool-error.ts";
 import { ClusterFolder, type FileSet, type FolderRecord, RECORD_FILE } from "./cluster-folder.ts";
@@ -44,22 +50,18 @@ function explained<T>(action: () => T): T {
   }
 }
 
-const namesIn = (directory: string) =>
-  fs
-    .readdirSync(directory)
-    .filter((name) => !isLitter(name))
-    .sort();
+const namesIn = (directory: string) => listSorted(directory).filter((name) => !isLitter(name));
 
 /** Reads one machine's folder. Throws ToolError. */
 export function readMachineFiles(directory: string): FileSet {
   const read = (name: string) => {
     const path = join(directory, name);
-    const stats = fs.statSync(path);
-    if (!stats.isFile() || stats.size > FILE_BYTES_MAX || /\p{Cc}/u.test(name))
+    const stats = statsOf(path);
+    if (!stats?.isFile() || stats.size > FILE_BYTES_MAX || /\p{Cc}/u.test(name))
       throw new ToolError(`${path} is not a file of settings: a plain name, and up to 1 MiB`, {
         hint: "Move it out of the machine's folder.",
       });
-    return [name, normalized(name, fs.readFileSync(path))] as const;
+    return [name, normalized(name, readPrivateFile(path))] as const;
   };
   return explained(() => new Map(namesIn(directory).map(read)));
 }
@@ -68,9 +70,9 @@ function readStored(path: string): Map<string, Buffer> {
   const files = new Map<string, Buffer>();
   for (const name of namesIn(path)) {
     const inner = join(path, name);
-    const stats = fs.statSync(inner);
-    if (stats.isFile() && stats.size <= FILE_BYTES_MAX) files.set(name, fs.readFileSync(inner));
-    if (!stats.isDirectory() || !namesIn(inner).some((each) => MACHINE_FILE.test(each))) continue;
+    const stats = statsOf(inner);
+    if (stats?.isFile() && stats.size <= FILE_BYTES_MAX) files.set(name, readPrivateFile(inner));
+    if (!stats?.isDirectory() || !namesIn(inner).some((each) => MACHINE_FILE.test(each))) continue;
     for (const [file, content] of readMachineFiles(inner)) files.set(`${name}/${file}`, content);
   }
   return files;
@@ -78,13 +80,13 @@ function readStored(path: string): Map<string, Buffer> {
 
 function readEdit(path: string): StoredEdit {
   const file = join(path, EDIT_FILE);
-  return fs.existsSync(file) ? JSON.parse(fs.readFileSync(file, "utf8")) : {};
+  return statsOf(file) ? JSON.parse(`${readPrivateFile(file)}`) : {};
 }
 
 /** Changes nothing. Throws ToolError. */
 export function readFolder(path: string): ClusterFolder {
   const hint = "Name the folder that dkv cluster init has written.";
-  if (fs.statSync(path, { throwIfNoEntry: false })?.isDirectory() !== true)
+  if (explained(() => statsOf(path))?.isDirectory() !== true)
     throw new ToolError(`there is no folder ${path}`, { hint });
   const folder = explained(() => {
     const files = readStored(path);
@@ -99,43 +101,21 @@ export function readFolder(path: string): ClusterFolder {
   return folder;
 }
 
-function sync(path: string): void {
-  const descriptor = fs.openSync(path, "r");
-  try {
-    fs.fsyncSync(descriptor);
-  } finally {
-    fs.closeSync(descriptor);
-  }
-}
-
-function replaceFile(path: string, content: string | Buffer): void {
-  fs.mkdirSync(dirname(path), { recursive: true, mode: 0o700 });
-  const draft = join(dirname(path), `.${basename(path)}.draft`);
-  fs.writeFileSync(draft, content, { mode: 0o600 });
-  sync(draft);
-  fs.renameSync(draft, path);
-  sync(dirname(path));
-}
-
 function completeEdit(path: string): void {
   for (const [name, content] of Object.entries(readEdit(path))) {
-    const file = join(path, name);
-    if (content !== null) replaceFile(file, Buffer.from(content, "base64"));
-    else fs.rmSync(file, { force: true });
-    const directory = dirname(file);
-    if (fs.existsSync(directory) && fs.readdirSync(directory).length === 0) fs.rmdirSync(directory);
+    if (content === null) removePrivateFile(join(path, name));
+    else replacePrivateFile(join(path, name), Buffer.from(content, "base64"));
   }
-  sync(path);
-  fs.rmSync(join(path, EDIT_FILE), { force: true });
+  removePrivateFile(join(path, EDIT_FILE));
 }
 
 /** Returns the new directory; undefined without files. */
 function keepReplaced(path: string, files: FileSet): string | undefined {
   if (files.size === 0) return undefined;
   let number = 1;
-  while (fs.existsSync(join(path, REPLACED, `${number}`))) number++;
+  while (statsOf(join(path, REPLACED, `${number}`))) number++;
   const directory = join(path, REPLACED, `${number}`);
-  for (const [name, content] of files) replaceFile(join(directory, name), content);
+  for (const [name, content] of files) replacePrivateFile(join(directory, name), content);
   return directory;
 }
 
@@ -149,14 +129,14 @@ export function differingPaths(one: FileSet, other: FileSet): string[] {
 /** Makes the disk match `folder`. Returns the directory that keeps the former files, if there were any. Throws ToolError. */
 export function storeFolder({ path, files }: ClusterFolder): string | undefined {
   return explained(() => {
-    if (fs.existsSync(join(path, EDIT_FILE))) completeEdit(path);
+    if (statsOf(join(path, EDIT_FILE))) completeEdit(path);
     const stored = readStored(path);
     const changed = differingPaths(stored, files);
     if (changed.length === 0) return undefined;
     const former = [...stored].filter(([name]) => changed.includes(name) && name !== RECORD_FILE);
     const kept = keepReplaced(path, new Map(former));
     const edit = changed.map((name) => [name, files.get(name)?.toString("base64") ?? null]);
-    replaceFile(join(path, EDIT_FILE), JSON.stringify(Object.fromEntries(edit)));
+    replacePrivateFile(join(path, EDIT_FILE), JSON.stringify(Object.fromEntries(edit)));
     completeEdit(path);
     return kept;
   });

@@ -69,7 +69,7 @@ export interface ShellOptions {
   passwordFor(host: string, attempt: number): Promise<string>;
 }
 
-export interface ScriptRun {
+export interface ShellRequest {
   readonly args?: readonly string[];
   readonly input?: Buffer | undefined;
   readonly limitMs: number;
@@ -91,7 +91,7 @@ export class RootShell {
   /** The words after each marker that no caller has taken yet. */
   readonly #messages: string[][] = [];
   #wake = (): void => undefined;
-  #onNote: ScriptRun["onNote"];
+  #onNote: ShellRequest["onNote"];
   #line = "";
   #errors = "";
   /** Why the shell is gone. */
@@ -219,7 +219,7 @@ export class RootShell {
   }
 
   /** Runs a script of bash, with `-e`. `$WORK` is its private directory. Throws MachineLostError, or ToolError if it is late. */
-  run(script: string, run: ScriptRun): Promise<ScriptOutcome> {
+  run(script: string, run: ShellRequest): Promise<ScriptOutcome> {
     const outcome = this.#turn.then(() => this.#request(script, run));
     this.#turn = outcome.catch(() => undefined);
     return outcome;
@@ -227,7 +227,7 @@ export class RootShell {
 
   async #request(
     script: string,
-    { args = [], input, limitMs, onNote }: ScriptRun,
+    { args = [], input, limitMs, onNote }: ShellRequest,
   ): Promise<ScriptOutcome> {
     this.#onNote = onNote;
     const { host } = this.#options;

@@ -21,7 +21,7 @@ import type {
   ServiceAction,
   ServiceState,
 } from "./machine-session.ts";
-import { type RootShell, RUN_DIRECTORY, type ScriptRun } from "./root-shell.ts";
+import { type RootShell, RUN_DIRECTORY, type ShellRequest } from "./root-shell.ts";
 
 const APPLIED_FILE = "/var/lib/dkv-apply/applied.json";
 const REPLACED = "/var/lib/dkv-apply/replaced";
@@ -88,7 +88,7 @@ export class ShellSession implements MachineSession {
   async #run(
     script: string,
     args: readonly string[],
-    more: Partial<ScriptRun> = {},
+    more: Partial<ShellRequest> = {},
   ): Promise<string> {
     const outcome = await this.#shell.run(script, { args, limitMs: SCRIPT_MS, ...more });
     if (outcome.status === 0) return outcome.stdout;

@@ -15,7 +15,13 @@ import { connectionOf } from "../folder/folder-connection.ts";
 import type { DataDescription, NodeMembership } from "../machine/machine-rescue.ts";
 import { MachineLostError } from "../machine/machine-session.ts";
 import { requireProgram, startStep } from "../machine-steps.ts";
-import type { ApplyFlags, ApplyProcedure, Plan, ProcedureContext, Step } from "../procedure.ts";
+import type {
+  ApplyFlags,
+  ApplyProcedure,
+  ProcedureContext,
+  ProcedurePlan,
+  Step,
+} from "../procedure.ts";
 import { requireOwnMachine } from "../refusals.ts";
 import { waitUntil } from "../waiting.ts";
 import { replacementsOf, requireMachine, withNewNames, withZookeeperPath } from "./folder-edits.ts";
@@ -222,7 +228,7 @@ function isRecovered(context: Context, options: string): boolean {
   );
 }
 
-async function plan(given: Context): Promise<Plan> {
+async function plan(given: Context): Promise<ProcedurePlan> {
   const { flags, site, storedFolder } = given;
   const options = optionsText([
     ...["--from", flags.from!.join(",")],

@@ -13,7 +13,13 @@ import { listArgument } from "../apply-options.ts";
 import type { ClusterState } from "../cluster-access.ts";
 import type { MachineFolder } from "../folder/cluster-folder.ts";
 import { requireProgram, startStep } from "../machine-steps.ts";
-import type { ApplyFlags, ApplyProcedure, Plan, ProcedureContext, Step } from "../procedure.ts";
+import type {
+  ApplyFlags,
+  ApplyProcedure,
+  ProcedureContext,
+  ProcedurePlan,
+  Step,
+} from "../procedure.ts";
 import { requireOwnMachine, requireSameSecrets } from "../refusals.ts";
 import { observeAll, rollSteps } from "../rolling.ts";
 import { waitUntil } from "../waiting.ts";
@@ -185,7 +191,7 @@ function rollStep(context: Context, rest: readonly MachineFolder[]): Step[] {
   return [{ title: `update ${hostsText(rest)} one at a time, between checks`, details, run }];
 }
 
-async function plan(context: Context): Promise<Plan> {
+async function plan(context: Context): Promise<ProcedurePlan> {
   const { folder, storedFolder, flags } = context;
   const replacements = replacementsOf(flags.replace);
   const fresh = replacements.map(({ to }) => folder.machine(to)!);

@@ -16,7 +16,13 @@ import type { MachineFolder } from "../folder/cluster-folder.ts";
 import type { RestorePlan } from "../folder/rescue-record.ts";
 import type { BackupSource, DataDescription } from "../machine/machine-rescue.ts";
 import { requireProgram } from "../machine-steps.ts";
-import type { ApplyFlags, ApplyProcedure, Plan, ProcedureContext, Step } from "../procedure.ts";
+import type {
+  ApplyFlags,
+  ApplyProcedure,
+  ProcedureContext,
+  ProcedurePlan,
+  Step,
+} from "../procedure.ts";
 import { withNewNames, withZookeeperPath } from "./folder-edits.ts";
 import {
   asideSteps,
@@ -316,7 +322,7 @@ function notesOf(context: Context, restore: RestorePlan): string[] {
   ];
 }
 
-async function plan(given: ProcedureContext<ApplyFlags>): Promise<Plan> {
+async function plan(given: ProcedureContext<ApplyFlags>): Promise<ProcedurePlan> {
   const { folder: named, flags, states } = given;
   for (const { host } of named.machines) requireProgram(given, host, states.get(host)!);
   const source = sourceOf(given);
