@@ -49,6 +49,8 @@ export const SIMULATED = [
   "test/sim/cluster/small-disks.long.ts",
   "test/sim/cluster/zones.long.ts",
   "test/sim/linearizability.long.ts",
+  "test/sim/once/schedules.long.ts",
+  "test/sim/once/write-commands.long.ts",
   "test/store/directory/checkpoint.long.ts",
   "test/store/log/replicated-patches.long.ts",
   "test/store/log/replication.long.ts",
@@ -63,6 +65,7 @@ export const PLANTED = [
   "test/cluster/replication/planted-bugs.long.ts",
   "test/sim/cluster/planted-bugs.long.ts",
   "test/sim/histories/histories.long.ts",
+  "test/sim/once/planted-bugs.long.ts",
 ];
 
 /** Compiling takes over a minute of CPU time, which fewer long files do not save. */

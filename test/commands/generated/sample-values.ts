@@ -71,6 +71,10 @@ export function typesOf({ aclCategories }: CommandSpec): string[] {
 
 export const sampleKey = (type: string, size: Size): string => `${TAG}sample:${type}:${size}`;
 
+/** Returns the requests that make the samples of one size. */
+export const samplesOf = (size: Size, types = Object.keys(MAKERS)): Words[] =>
+  types.flatMap((type) => MAKERS[type]!(sampleKey(type, size), SIZES[size]));
+
 export function isError(reply: ReplyValue | undefined): boolean {
   return typeof reply === "string" && /^-[A-Z]+ /.test(reply);
 }
@@ -78,7 +82,7 @@ export function isError(reply: ReplyValue | undefined): boolean {
 export class SampleValues {
   readonly #words: ReadonlyMap<string, string>;
 
-  private constructor(payload: string, libraries: string) {
+  constructor(payload: string, libraries: string) {
     this.#words = new Map([
       [PAYLOAD, payload],
       [LIBRARIES, libraries],

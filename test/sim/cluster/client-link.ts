@@ -8,9 +8,10 @@
  */
 
 import { ReplySplitter } from "../../../src/resp/reply-splitter.ts";
-import { encodeWords } from "../../../src/resp/request-encoder.ts";
+import { encodeLatin1 } from "../../../src/resp/request-encoder.ts";
 import { decodeReply, type ReplyValue } from "../../support/raw-connection.ts";
 import type { Connection } from "../connection.ts";
+import type { NetworkHost } from "../network.ts";
 import type { Life } from "../process.ts";
 import { type Answer, CLIENT_PORT } from "./cluster-protocol.ts";
 
@@ -24,6 +25,13 @@ export interface Reply {
   readonly movedTo: string | undefined;
   /** Which life of which node has answered by itself; undefined: it may have asked others. */
   readonly node: string | undefined;
+  /** Its bytes, one character for each; undefined if none have come. */
+  readonly text?: string;
+}
+
+export interface DoubtWatcher {
+  /** Called when commands leave for `server`. The result is called once if the server tells that an outcome is unknown. */
+  watch(server: NetworkHost): (told: string) => void;
 }
 
 export interface LinkKind {
@@ -41,6 +49,9 @@ export interface LinkKind {
   readonly meetsDamage?: boolean | undefined;
   /** Errors that the mode of its cluster rules out. */
   readonly neverTold: RegExp | undefined;
+  /** True if the caller judges errors: all but refusals and UNKNOWN count as done. */
+  readonly takesErrors?: boolean;
+  readonly doubts?: DoubtWatcher | undefined;
 }
 
 const UNKNOWN: Reply = { outcome: "unknown", value: null, movedTo: undefined, node: undefined };
@@ -63,6 +74,7 @@ export class ClientLink {
   #replies: Reply[] = [];
   #wanted = 0;
   #onDone: (() => void) | undefined = undefined;
+  #onDoubt: ((told: string) => void) | undefined = undefined;
 
   constructor(life: Life, server: string, kind: LinkKind, timeoutMs: number) {
     this.server = server;
@@ -95,8 +107,9 @@ export class ClientLink {
           this.#answer = message as Answer;
           splitter.push(this.#answer.bytes);
         },
-        onClose: () => {
+        onClose: (reason) => {
           timer.cancel();
+          if (reason === "ended") this.#tellDoubt("the end of its connection");
           resolve(false);
           this.#end();
         },
@@ -136,6 +149,7 @@ export class ClientLink {
   async #exchange(commands: readonly Command[]): Promise<Reply[]> {
     this.#replies = [];
     this.#wanted = commands.length;
+    if (this.isOpen) this.#onDoubt = this.#kind.doubts?.watch(this.#connection.peer!.host);
     await new Promise<void>((resolve) => {
       const timer = this.#life.clock.after(this.#timeoutMs, () => this.#end());
       this.#onDone = () => {
@@ -163,7 +177,7 @@ export class ClientLink {
   }
 
   #send(commands: readonly Command[]): boolean {
-    const bytes = Buffer.concat(commands.map((words) => encodeWords(...words)));
+    const bytes = Buffer.from(commands.map(encodeLatin1).join(""), "latin1");
     return this.#connection.send(bytes, bytes.length);
   }
 
@@ -173,7 +187,7 @@ export class ClientLink {
       return;
     }
     const [value] = decodeReply(bytes, 0);
-    this.#replies.push(this.#read(value));
+    this.#replies.push({ ...this.#read(value), text: bytes.toString("latin1") });
     if (this.#replies.length === this.#wanted) this.#end();
   }
 
@@ -187,15 +201,29 @@ export class ClientLink {
     }
     if (this.#kind.meetsDamage && value.includes("on the disk is damaged")) return UNKNOWN;
     if (this.#kind.neverTold?.test(value)) throw new Error(`${this.server} answers ${value}`);
-    if (value.startsWith("-UNKNOWN ")) return UNKNOWN;
-    if (!REFUSALS.test(value)) throw new Error(`${this.server} answers ${value}`);
+    if (value.startsWith("-UNKNOWN ")) {
+      if (!value.includes("this read")) this.#tellDoubt(value);
+      return UNKNOWN;
+    }
+    if (!REFUSALS.test(value)) {
+      if (this.#kind.takesErrors)
+        return { outcome: "done", value, movedTo: undefined, node: undefined };
+      // Small segments log only short replies.
+      if (value.startsWith("-ERR the command has run")) return UNKNOWN;
+      throw new Error(`${this.server} answers ${value}`);
+    }
     const movedTo = /^-MOVED \d+ (.+):\d+$/.exec(value)?.[1];
     return { outcome: "refused", value: null, movedTo, node: undefined };
   }
 
+  #tellDoubt(told: string): void {
+    this.#onDoubt?.(told);
+    this.#onDoubt = undefined;
+  }
+
   #end(): void {
     const onDone = this.#onDone;
-    this.#onDone = undefined;
+    this.#onDone = this.#onDoubt = undefined;
     onDone?.();
   }
 }

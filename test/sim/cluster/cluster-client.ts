@@ -17,6 +17,7 @@
  *   (own-collections.ts)                       long pipelines over collections; in the scenario "patches" only
  *   (own-documents.ts)                         hashes and their index; in the scenario "search" only
  *   (own-series.ts)                            time series with rules and labels; in the scenario "series" only
+ *   (../once/own-books.ts)                     pipelines with transactions, scripts and pops; in the scenario "once" only
  *   (own-databases.ts)                         long pipelines over many keys and databases; in a plain cluster only
  *
  * Reads at replicas are part of the history like all others. Only every third client accepts stale reads with READONLY.
@@ -31,10 +32,11 @@ import type { ClusterMode } from "../../../src/cluster/current-topology.ts";
 import type { JobQueue } from "../../support/job-queue.ts";
 import type { ReplyValue } from "../../support/raw-connection.ts";
 import type { Asked, History } from "../history.ts";
+import { OwnBooks } from "../once/own-books.ts";
 import type { Life } from "../process.ts";
 import type { SimRandom } from "../random.ts";
 import type { StringCall, StringResult } from "../string-model.ts";
-import { ClientLink, type Command, type Reply } from "./client-link.ts";
+import { ClientLink, type Command, type DoubtWatcher, type Reply } from "./client-link.ts";
 import { SHARED_DATABASES } from "./cluster-protocol.ts";
 import type { ClientMix, ClientWay } from "./cluster-swarm.ts";
 import { OwnCollections } from "./own-collections.ts";
@@ -51,6 +53,7 @@ export interface ClientOptions {
   readonly servers: readonly string[];
   readonly history: History;
   readonly queue: JobQueue;
+  readonly doubts: DoubtWatcher;
   readonly mix: ClientMix;
   readonly way: ClientWay;
   readonly mode: ClusterMode;
@@ -92,6 +95,7 @@ const BUSY_SHARE = 0.8;
 const BUSY_PIPELINE_MAX = 20;
 const DATABASES_SHARE = 0.15;
 const PIPELINE_MAX = 100;
+const BOOK_PIPELINE_MAX = 30;
 const QUEUE_SHARE = 0.1;
 const TAKE_MS_MAX = 1000;
 const MGET_SHARE = 0.05;
@@ -143,6 +147,7 @@ export class ClusterClient {
   readonly #ownCollections: OwnCollections;
   readonly #ownDocuments: OwnDocuments;
   readonly #ownSeries: OwnSeries;
+  readonly #ownBooks: OwnBooks;
   /** Undefined in a sharded cluster, and if reads may be stale. */
   readonly #ownDatabases: OwnDatabases | undefined = undefined;
   readonly #isPlain: boolean;
@@ -163,6 +168,7 @@ export class ClusterClient {
     this.#ownCollections = new OwnCollections({ id, random: life.random, onKey });
     this.#ownSeries = new OwnSeries({ id, random, onKey });
     this.#ownDocuments = new OwnDocuments({ id, random, onKey });
+    this.#ownBooks = new OwnBooks(id, random, onKey);
     this.#isPlain = options.mode === "plain";
     this.#acceptsStale = id % 3 === 2;
     if (this.#isPlain && !areReadsStale)
@@ -184,10 +190,13 @@ export class ClusterClient {
         await this.#pipeline(this.#ownDocuments, this.#random.magnitude(1, PIPELINE_MAX));
       else if (this.#isChosen(this.#options.mix.seriesShare))
         await this.#pipeline(this.#ownSeries, this.#random.magnitude(1, PIPELINE_MAX));
+      else if (this.#isChosen(this.#options.mix.bookShare))
+        await this.#pipeline(this.#ownBooks, this.#random.magnitude(1, BOOK_PIPELINE_MAX));
       else await this.#step();
     }
     await this.#readOwn(this.#ownKeys);
     await this.#readOwn(this.#ownCollections);
+    await this.#readOwn(this.#ownBooks);
     if (this.#options.mix.searchShare !== undefined) await this.#readOwn(this.#ownDocuments);
     if (this.#options.mix.seriesShare !== undefined) await this.#readOwn(this.#ownSeries);
     if (this.#ownDatabases !== undefined) await this.#readOwn(this.#ownDatabases);
@@ -480,7 +489,12 @@ export class ClusterClient {
     const kind = { isReadonly, isNamed, isAlone, hasMap: hasMap && !this.#isPlain, neverTold };
     const isStale = isReadonly && this.#acceptsStale;
     const { meetsDamage, timeoutMs } = mix;
-    const link = new ClientLink(this.#life, server, { ...kind, isStale, meetsDamage }, timeoutMs);
+    const judged = {
+      meetsDamage,
+      takesErrors: mix.bookShare !== undefined,
+      doubts: this.#options.doubts,
+    };
+    const link = new ClientLink(this.#life, server, { ...kind, isStale, ...judged }, timeoutMs);
     this.#links.set(place, link);
     if (await link.open()) return link;
     if (slot !== undefined) this.#named.delete(slot);

@@ -73,6 +73,11 @@ export class ClusterNodes {
     return living.reduce((sum, { confirmedReads }) => sum + confirmedReads, this.#endedReads);
   }
 
+  /** As the last life of each node has counted them. */
+  get settledOutcomes(): number {
+    return [...this.servers.values()].reduce((sum, each) => sum + each.settledOutcomes, 0);
+  }
+
   get names(): string[] {
     return this.processes.map(({ name }) => name);
   }

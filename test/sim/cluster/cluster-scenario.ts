@@ -14,11 +14,11 @@ import { MemoryEnsemble } from "../../../src/cluster/coordination/memory-ensembl
 import { childrenOf } from "../../../src/cluster/coordination/memory-tree.ts";
 import { MOVES_PATH } from "../../../src/cluster/coordination/paths.ts";
 import type { ClusterMode } from "../../../src/cluster/current-topology.ts";
-import { HeldUnit } from "../../../src/execution/held-unit.ts";
 import { JobQueue } from "../../support/job-queue.ts";
 import { partsOf } from "../../support/store-parts.ts";
 import { FaultSchedule, standardFaults } from "../faults.ts";
 import { History } from "../history.ts";
+import { DoubtAudit } from "../once/doubt-audit.ts";
 import type { Life, SimProcess } from "../process.ts";
 import { SimRandom } from "../random.ts";
 import { type Scenario, type SeedOptions, type SeedReport, SimulationError } from "../scenario.ts";
@@ -38,7 +38,9 @@ import {
   chooseClusterSwarm,
   choosePlainSwarm,
   describeSwarm,
+  pauseHeldUnits,
   withBackup,
+  withBooks,
   withBusySlot,
   withCollections,
   withHeldUnits,
@@ -72,6 +74,15 @@ const READER = 0;
 /** The number is its address. */
 const FEEDER = "feeder-9";
 const RECOVERER = "recoverer-8";
+const ONCE_THEMES: AnyFaultKind[] = [
+  "kill",
+  "power",
+  "pause",
+  "reset",
+  "cut off",
+  "one-way partition",
+  "handover",
+];
 
 /** `theme`: all seeds are of one kind of fault. `adjust` changes what a seed has chosen. */
 export function clusterScenario(
@@ -103,6 +114,17 @@ export const HELD_SCENARIO: Scenario = {
     const mode = seed % 3 === 0 ? "plain" : "sharded";
     const adjust = seed % 3 === 2 ? withOlderNode : withHeldUnits;
     return clusterScenario(undefined, mode, adjust).run(seed, options);
+  },
+};
+
+/** Forwarded writes run once. Every other seed has a plain cluster, and two of three have one kind of fault that costs writers or links. */
+export const ONCE_SCENARIO: Scenario = {
+  name: "once",
+  run: (seed, options) => {
+    const random = new SimRandom(seed).fork("once");
+    const theme = seed % 3 === 0 ? undefined : random.pick(ONCE_THEMES);
+    const mode = seed % 2 === 0 ? "plain" : "sharded";
+    return clusterScenario(theme, mode, (swarm) => withBooks(swarm, random)).run(seed, options);
   },
 };
 
@@ -236,6 +258,7 @@ class ClusterRun {
   readonly #checks: ClusterChecks;
   readonly #ensemble: MemoryEnsemble;
   readonly #nodes: ClusterNodes;
+  readonly #doubts: DoubtAudit;
   readonly #faults: FaultSchedule;
   readonly #backup: ClusterBackup | undefined;
   /** Keys that one client alone uses. */
@@ -285,6 +308,7 @@ class ClusterRun {
       archiverFor: (life, logger) => this.#backup?.archiverFor(life, logger),
       onFailure: (error) => this.#fail(error),
     });
+    this.#doubts = new DoubtAudit(this.#nodes, swarm, swarm.clients.bookShare !== undefined);
     this.#addMover();
     this.#addLosses();
     const { processes, names } = this.#nodes;
@@ -320,18 +344,15 @@ class ClusterRun {
   }
 
   run(): SeedReport {
-    const { isDue } = HeldUnit.prototype;
-    // No simulated time passes within a slice, so none would end by itself.
-    if (this.#swarm.holdsUnits === true) HeldUnit.prototype.isDue = () => true;
+    using _ = pauseHeldUnits(this.#swarm);
     try {
       this.#play();
     } catch (cause) {
       const message = `${(cause as Error).message}\n${describeSwarm(this.#swarm)}`;
       throw new SimulationError(message, { cause, seed: this.#seed, trace: this.#world.trace });
-    } finally {
-      HeldUnit.prototype.isDue = isDue;
     }
     const { trace, scheduler } = this.#world;
+    for (const reason of this.#doubts.reasons) this.#count(`unknown at a forwarder: ${reason}`);
     return {
       seed: this.#seed,
       hash: trace.hash,
@@ -350,6 +371,7 @@ class ClusterRun {
         ["resignations", this.#nodes.resignations],
         ["stale reads", this.#history.replicaReads],
         ["confirmed reads", this.#nodes.confirmedReads],
+        ["writes settled by a log", this.#nodes.settledOutcomes],
         ["jobs delivered", this.#queue.delivered.length],
         ["slots moved", this.#nodes.movedSlots],
         ["sets formed later", this.#nodes.setCounts.formed],
@@ -651,6 +673,7 @@ class ClusterRun {
           endsInDoubt: this.#swarm.endsInDoubt,
           hasFeed: this.#hasFeed,
           queue: this.#queue,
+          doubts: this.#doubts,
           count: (what) => this.#count(what),
           onKey: (name) => this.#ownKeys.push(name),
           goesOn: () => this.#goesOn,

@@ -32,9 +32,11 @@ import type { Users } from "../../../src/execution/access/users.ts";
 import type { Client } from "../../../src/execution/client.ts";
 import { TAKES_LONG } from "../../../src/execution/command-steps.ts";
 import type { Authority } from "../../../src/execution/node-authority.ts";
+import type { CommandSpec } from "../../../src/execution/table/command-table.ts";
 import type { Forwarder, RoutedNode } from "../../../src/routing/forward-unit.ts";
 import { openIndexes } from "../../../src/search/index/indexes.ts";
 import { PeerForwarding } from "../../../src/server/peers/peer-forwarding.ts";
+import type { PeerLink } from "../../../src/server/peers/peer-link.ts";
 import { Server } from "../../../src/server/server.ts";
 import type { SyncPolicy } from "../../../src/store/log/commit-pipeline.ts";
 import type { Store } from "../../../src/store/store.ts";
@@ -125,6 +127,12 @@ export class ClusterServer {
   coordinator!: MemoryCoordinator;
   /** Units forwarded, by session; those of a watch go by a number of its own, and are not among them. */
   readonly #forwards = new Map<number, number>();
+  /** How often this life has become a writer. */
+  termCount = 0;
+  /** Questions for the outcomes of writes that other nodes have asked here. */
+  questionCount = 0;
+  /** While set, all slots count as held here, so commands wait before they run. */
+  #parking: PromiseWithResolvers<void> | undefined = undefined;
 
   private constructor(life: Life, options: ServerOptions) {
     this.#life = life;
@@ -171,7 +179,10 @@ export class ClusterServer {
         archiver && new SetBackup({ archiver, coordinator: () => this.#guarded, clock, logger }),
       openPeerPort: ({ nodeId }) => this.#openPeerPort(nodeId),
       events: {
-        onServe: (epoch) => observer.onServe(this, epoch),
+        onServe: (epoch) => {
+          this.termCount++;
+          observer.onServe(this, epoch);
+        },
         onPause: () => undefined,
         onResume: () => undefined,
         onStepDown: () => {
@@ -197,7 +208,7 @@ export class ClusterServer {
     });
     this.#watchNode();
     if (hasUsers) await this.#startUsers();
-    this.#forwarding.serve(() => this.#server!.peerLink());
+    this.#forwarding.serve(() => this.#countedLink());
     if (this.#options.holdsUnits) this.#holdUnits(this.#server);
     this.#server.listen();
   }
@@ -308,6 +319,7 @@ export class ClusterServer {
       changeMode: (mode) => node.commands.changeMode(mode),
       links: () => [],
       isHeld: (slot) => {
+        if (this.#parking !== undefined) return true;
         const isHeld = node.mover?.isHeld(slot) === true;
         // It is asked right before a command runs here.
         if (!isHeld && node.member?.isServing === true) this.#options.observer.onAnswer(this, slot);
@@ -315,8 +327,18 @@ export class ClusterServer {
       },
       isLostWriter: () => false,
       unservedMs: () => 0,
-      heldSlotsChanged: () => node.mover!.heldSlotsChanged(),
+      heldSlotsChanged: () => this.#parking?.promise ?? node.mover!.heldSlotsChanged(),
     };
+  }
+
+  #countedLink(): PeerLink {
+    const link = this.#server!.peerLink();
+    const execute = link.execute.bind(link);
+    link.execute = (units, isCrowded) => {
+      if (units[0]!.kind === "outcomes") this.questionCount++;
+      execute(units, isCrowded);
+    };
+    return link;
   }
 
   #countedForwarder(): Forwarder {
@@ -361,6 +383,35 @@ export class ClusterServer {
   /** Reads that this life of the node has answered as a replica, after a confirmation. */
   get confirmedReads(): number {
     return this.#server?.context.cluster?.router.counts.confirmedReads ?? 0;
+  }
+
+  /** The metric of forwarded writes whose outcome has stayed unknown. */
+  get unknownOutcomes(): number {
+    return this.#server!.context.cluster!.router.counts.unknownWrites;
+  }
+
+  /** The metric of those whose outcome a log has told. */
+  get settledOutcomes(): number {
+    return this.#server!.context.cluster!.router.counts.settledWrites;
+  }
+
+  /** Counts also the commands that a node of a plain cluster has forwarded. */
+  callsOf({ id }: CommandSpec): number {
+    return this.#server!.context.statistics.calls[id]!;
+  }
+
+  holdRequests(): () => void {
+    return this.#transport.holdRequests();
+  }
+
+  /** Lets commands wait before they run, whatever becomes of the node's role, until the returned function is called. */
+  parkCommands(): () => void {
+    const parking = Promise.withResolvers<void>();
+    this.#parking = parking;
+    return () => {
+      this.#parking = undefined;
+      parking.resolve();
+    };
   }
 
   get name(): string {

@@ -19,7 +19,8 @@ import {
   type ReplicationOptions,
 } from "../../../src/cluster/replication/options.ts";
 import { SLOTS_PER_MOVE } from "../../../src/cluster/resharding/move-requests.ts";
-import { FAULT_KINDS, type FaultKind } from "../faults.ts";
+import { HeldUnit } from "../../../src/execution/held-unit.ts";
+import { FAULT_KINDS, type FaultKind, RATE_ERROR_MAX } from "../faults.ts";
 import type { SimRandom } from "../random.ts";
 import { chooseSwarm, type Swarm, type SwarmLimits } from "../swarm.ts";
 import { CLUSTER_FAULT_KINDS, type ClusterFaultKind, isAllowed } from "./cluster-faults.ts";
@@ -50,6 +51,8 @@ export interface ClientMix {
   readonly searchShare?: number;
   /** The same for time series. */
   readonly seriesShare?: number;
+  /** The same for books (../once/own-books.ts). */
+  readonly bookShare?: number;
   /** A hash tag for all keys of pipelines, which are then frequent. The operator moves only that slot. */
   readonly busyTag?: string;
   /** Clients do nothing but write and read a register and an expiring key. */
@@ -160,6 +163,8 @@ const STAGED_TIMEOUT_MS = 1000;
 const PATIENT_MS = 10_000;
 /** Of the plain seeds. */
 const ENDS_IN_DOUBT_SHARE = 0.75;
+/** Production's time limit. With one millisecond more, no unit is deferred or cut early (cluster-server.ts). */
+export const FORWARD_MS = 30_001;
 const WILD_SHARE = 0.05;
 const WILD_RATE_ERROR = 0.4;
 
@@ -277,6 +282,13 @@ export function withHeldUnits(swarm: ClusterSwarm): ClusterSwarm {
   return { ...wide, holdsUnits: true, clients: { ...wide.clients, scriptShare: 0.6 } };
 }
 
+/** With `holdsUnits`, held units pause before each command until the result is disposed of: no simulated time passes within a slice. */
+export function pauseHeldUnits({ holdsUnits }: ClusterSwarm): Disposable {
+  const { isDue } = HeldUnit.prototype;
+  if (holdsUnits === true) HeldUnit.prototype.isDue = () => true;
+  return { [Symbol.dispose]: () => void Object.assign(HeldUnit.prototype, { isDue }) };
+}
+
 /** As withHeldUnits(). There are no spares: an older one would stay out of a set whose format was raised before it came. */
 export function withOlderNode(swarm: ClusterSwarm): ClusterSwarm {
   return { ...withHeldUnits(swarm), hasOlderNode: true, spares: 0, rebalances: false };
@@ -299,6 +311,30 @@ export function withCollections(swarm: ClusterSwarm): ClusterSwarm {
   const timeoutMs = Math.max(STAGED_TIMEOUT_MS, swarm.clients.timeoutMs);
   const collectionShare = swarm.areClocksWild ? 0 : 0.25;
   return { ...swarm, clients: { ...swarm.clients, collectionShare, timeoutMs } };
+}
+
+/**
+ * Patient clients keep books through any node, also through spares. The log is kept, faults end soon, and links notice
+ * a silent peer as production's do. So a forwarder has few reasons for an unknown outcome.
+ */
+export function withBooks(swarm: ClusterSwarm, random: SimRandom): ClusterSwarm {
+  const room = NODES_MAX - swarm.initialSets * swarm.replicationFactor;
+  const link = { ...swarm.network.link, lossShare: Math.min(0.001, swarm.network.link.lossShare) };
+  const silentMicros = random.magnitude(SECOND, 5 * SECOND);
+  const books = { bookShare: 0.7, count: 6, thinkMicros: 30_000, timeoutMs: 100_000 };
+  return {
+    ...swarm,
+    spares: Math.max(swarm.spares, Math.min(room, 1)),
+    holdsUnits: random.chance(0.3),
+    forwardMs: FORWARD_MS + random.below(4),
+    retainBytesMax: Number.MAX_SAFE_INTEGER,
+    areClocksWild: false,
+    rateErrorMax: RATE_ERROR_MAX,
+    lengthMicros: random.magnitude(4 * SECOND, 10 * SECOND),
+    restMicros: SECOND,
+    network: { ...swarm.network, link, breakMicros: silentMicros, keepaliveMicros: silentMicros },
+    clients: { ...swarm.clients, ...books, valueBytes: 200, ways: ["forwarding"] },
+  };
 }
 
 /** No disk is wiped: an empty node may found another cluster, which only an operator can remove. */

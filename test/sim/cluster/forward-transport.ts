@@ -101,6 +101,8 @@ export class ForwardTransport implements Transport {
   readonly #dialers = new Map<string, Dialer>();
   readonly #links = new Map<string, SimLink>();
   #generation = 0;
+  /** While set, messages of incoming links wait here. */
+  #held: (() => void)[] | undefined = undefined;
 
   constructor(life: Life, nodeId: string) {
     this.#life = life;
@@ -139,6 +141,17 @@ export class ForwardTransport implements Transport {
 
   stop(): void {
     this.setPeers(new Map());
+  }
+
+  /** Delays all that other nodes forward to this one, until the returned function is called. Replication continues. */
+  holdRequests(): () => void {
+    const held: (() => void)[] = [];
+    this.#held = held;
+    return () =>
+      this.#life.run("held messages", () => {
+        this.#held = undefined;
+        for (const deliver of held) deliver();
+      });
   }
 
   #dial(dialer: Dialer): void {
@@ -190,7 +203,11 @@ export class ForwardTransport implements Transport {
         const { channel, parts } = message as Parcel;
         const hold = () => ({ parts, release: () => undefined });
         const incoming: IncomingMessage = { link, channel, parts, hold };
-        if (link.isUp) handlers.onMessage(incoming);
+        const deliver = (): void => {
+          if (link.isUp) handlers.onMessage(incoming);
+        };
+        if (isOutgoing || this.#held === undefined) deliver();
+        else this.#held.push(deliver);
       },
       onDrain: () => {
         if (link.isUp) handlers.onDrain(link);

@@ -1,11 +1,12 @@
 /** The list of planted bugs follows the source. planted-bugs.long.ts looks for them. */
 import { expect, test } from "bun:test";
+import { ONCE_BUGS } from "../once/planted-bugs.ts";
 import { isFound, plantedText } from "../planted-source.ts";
 import { CLUSTER_BUGS } from "./planted-bugs.ts";
 
 const transpiler = new Bun.Transpiler({ loader: "ts" });
 
-for (const bug of CLUSTER_BUGS)
+for (const bug of [...CLUSTER_BUGS, ...ONCE_BUGS])
   test(`the source takes the bug: ${bug.name}`, () => {
     expect(() => transpiler.transformSync(plantedText(bug))).not.toThrow();
   });

@@ -1,0 +1,96 @@
+/**
+ * Judges each unknown outcome that a client gets from a node that is still alive: the reply UNKNOWN, or the end of its connection.
+ * A client's own timeout is none. The audit sees only what clients see, and the nodes' logs.
+ *
+ * A node that was a writer meanwhile may have run the write for its own client, which is promised nothing. Any other node
+ * needs one of the reasons of #reasonOf(), and has to count the outcome.
+ */
+import { RECEIPT_FORMAT } from "../../../src/base/record/formats.ts";
+import { UNKNOWN_REPLY } from "../../../src/routing/write-in-doubt.ts";
+import { partsOf } from "../../support/store-parts.ts";
+import type { DoubtWatcher } from "../cluster/client-link.ts";
+import type { ClusterNodes } from "../cluster/cluster-nodes.ts";
+import type { ClusterServer } from "../cluster/cluster-server.ts";
+import type { ClusterSwarm } from "../cluster/cluster-swarm.ts";
+import type { NetworkHost } from "../network.ts";
+
+/** A forwarder may not have heard of the frames of this time. */
+const FLOOR_AGE_MICROS = 5_000_000;
+const SAMPLE_MICROS = 100_000;
+/** A wrong clock ends a time limit earlier. */
+const TIME_SHARE_MIN = 0.7;
+const OF_FORWARDER = UNKNOWN_REPLY.toString().trimEnd();
+
+export type DoubtReason = "time limit" | "deleted log" | "no receipts" | "other";
+
+/** The state of all sets at one time. */
+interface Sample {
+  readonly micros: number;
+  /** The lowest of each set's nodes. */
+  readonly commitIndexes: ReadonlyMap<string, number>;
+  readonly hasReceipts: boolean;
+}
+
+export class DoubtAudit implements DoubtWatcher {
+  readonly #nodes: ClusterNodes;
+  readonly #swarm: ClusterSwarm;
+  readonly #isStrict: boolean;
+  readonly #samples: Sample[] = [];
+  readonly #toldBy = new WeakMap<ClusterServer, number>();
+  /** The reason of each unknown outcome at a forwarder. */
+  readonly reasons: DoubtReason[] = [];
+
+  /** Without `isStrict` it only counts: damaged disks, takeovers and lost ensembles have reasons that it does not know. */
+  constructor(nodes: ClusterNodes, swarm: ClusterSwarm, isStrict: boolean) {
+    this.#isStrict = isStrict;
+    this.#nodes = nodes;
+    this.#swarm = swarm;
+  }
+
+  watch(host: NetworkHost): (told: string) => void {
+    const server = this.#nodes.servers.get(host.name);
+    const startMicros = host.nowMicros();
+    if (server?.life !== host) return () => undefined;
+    this.#sample(startMicros);
+    const { termCount } = server;
+    const wasWriter = server.member?.role === "writer";
+    return (told) => {
+      const mayBeDirect = told !== OF_FORWARDER && (wasWriter || server.termCount > termCount);
+      if (host.isAlive && !mayBeDirect) this.#judge(server, told, startMicros);
+    };
+  }
+
+  #judge(server: ClusterServer, told: string, startMicros: number): void {
+    const what = `${server.name} has stayed up, and its client gets ${told}`;
+    const reason = this.#reasonOf(startMicros, server.life.nowMicros());
+    this.reasons.push(reason);
+    if (!this.#isStrict) return;
+    if (reason === "other") throw new Error(`an unknown outcome without a reason: ${what}`);
+    const count = (this.#toldBy.get(server) ?? 0) + 1;
+    this.#toldBy.set(server, count);
+    if (server.unknownOutcomes < count)
+      throw new Error(`an unknown outcome that no metric counts (${reason}): ${what}`);
+  }
+
+  #reasonOf(startMicros: number, nowMicros: number): DoubtReason {
+    const before = this.#samples.findLast(({ micros }) => micros <= startMicros - FLOOR_AGE_MICROS);
+    if (before?.hasReceipts !== true && this.#swarm.hasOlderNode === true) return "no receipts";
+    const lacksFloor = ({ setId, store }: ClusterServer) =>
+      partsOf(store).log.firstIndex > (before?.commitIndexes.get(setId ?? "") ?? 0) + 1;
+    if (this.#nodes.up.some((each) => each.termCount > 0 && lacksFloor(each))) return "deleted log";
+    const waitedMs = (nowMicros - startMicros) / 1000;
+    return waitedMs >= TIME_SHARE_MIN * this.#swarm.forwardMs ? "time limit" : "other";
+  }
+
+  #sample(micros: number): void {
+    if (micros < (this.#samples.at(-1)?.micros ?? -SAMPLE_MICROS) + SAMPLE_MICROS) return;
+    const commitIndexes = new Map<string, number>();
+    let hasReceipts = true;
+    for (const { setId, member, store } of this.#nodes.up) {
+      if (setId === undefined || member === undefined) continue;
+      commitIndexes.set(setId, Math.min(member.commitIndex, commitIndexes.get(setId) ?? Infinity));
+      hasReceipts &&= store.log.format >= RECEIPT_FORMAT;
+    }
+    this.#samples.push({ micros, commitIndexes, hasReceipts });
+  }
+}
