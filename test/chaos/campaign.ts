@@ -18,6 +18,7 @@ import { FailoverMonitor } from "./failover-monitor.ts";
 import { FAULTS, type Fault } from "./faults.ts";
 import { lostOf } from "./findings.ts";
 import { Following } from "./following.ts";
+import { GATEWAY_HOST, GatewayBooks, type GatewayCounts } from "./gateway-books.ts";
 import { FaultImpossible, Lab } from "./lab.ts";
 import { CLIENT_HOSTS, clientsFor, LabClients } from "./lab-clients.ts";
 import { LabNetwork } from "./lab-network.ts";
@@ -71,6 +72,8 @@ export interface CampaignOptions {
   readonly hasLongUnits: boolean;
   /** Whether the nodes make a backup, from which all keys are read in the end. */
   readonly hasBackup?: boolean;
+  /** Whether clients also keep books through a gateway. */
+  readonly hasGateway?: boolean;
   /** Whether dkv follows a redis-server. No client writes to it then. */
   readonly hasFeed: boolean;
   /** How likely a second fault comes while the first one lasts. */
@@ -99,6 +102,8 @@ export interface CampaignResult {
   readonly moves: MovesResult | undefined;
   /** Undefined in a sharded cluster. */
   readonly transactions: TransactionCounts | undefined;
+  /** Undefined without a gateway. */
+  readonly gateway: GatewayCounts | undefined;
   /** Undefined if there were none. */
   readonly longUnits: LongUnitCounts | undefined;
   /** Undefined for Redis, and with a feed. */
@@ -166,7 +171,8 @@ export class Campaign {
     const { sets, nodesPerSet, target: name, coordinators } = options;
     const nodes = Array.from({ length: sets * nodesPerSet }, (_, index) => `n${index + 1}`);
     const others = name === "dkv" ? zookeeperHosts(coordinators) : [];
-    const network = new LabNetwork([...nodes, ...others, ...CLIENT_HOSTS]);
+    const gateways = options.hasGateway === true ? [GATEWAY_HOST] : [];
+    const network = new LabNetwork([...nodes, ...others, ...CLIENT_HOSTS, ...gateways]);
     const target =
       name === "dkv"
         ? new DkvTarget({ ...options, network, hosts: nodes })
@@ -199,14 +205,13 @@ export class Campaign {
         ? new Transactions(this.#lab.target.nodes, this.#random.fork("transactions"))
         : undefined;
     const longUnits = this.#options.hasLongUnits ? this.#startLongUnits() : undefined;
+    const books = await this.#startGateway();
     const users = this.#options.hasUsers
       ? await UserChanges.start(this.#lab.target.nodes, this.#random.fork("users"))
       : undefined;
     if (isBusy) await this.#attempt("between the faults", () => this.#torment());
-    this.#failures.push(...((await users?.finish(say)) ?? []));
-    this.#failures.push(...((await following?.finish(say)) ?? []));
-    this.#failures.push(...((await longUnits?.finish()) ?? []));
-    this.#failures.push(...((await transactions?.finish()) ?? []));
+    for (const part of [users, following, longUnits, transactions, books])
+      this.#failures.push(...((await part?.finish(say)) ?? []));
     await this.#endMessages();
     await Bun.sleep(this.#random.between(...CALM_MS));
     await this.#endMoves();
@@ -225,6 +230,7 @@ export class Campaign {
       failovers: monitor.count,
       moves: this.#lab.moves,
       transactions: transactions?.counts,
+      gateway: books?.counts,
       longUnits: longUnits?.counts,
       replicaReads,
       availability: this.#availability,
@@ -286,6 +292,12 @@ export class Campaign {
       if (record.outcome === "ok" && record.call.kind !== "get")
         this.#availability.answered(this.#groupOf(record.key), record.returnMicros);
     });
+  }
+
+  async #startGateway(): Promise<GatewayBooks | undefined> {
+    const { target } = this.#lab;
+    if (this.#options.hasGateway !== true || !(target instanceof DkvTarget)) return undefined;
+    return await GatewayBooks.start(target.startGateway(), this.#random.fork("books"));
   }
 
   #startLongUnits(): LongUnits {

@@ -9,6 +9,7 @@ import { peerTlsFlags } from "../support/certificates.ts";
 import { SMALL } from "../support/dkv-process.ts";
 import { DKV } from "../support/dkv-program.ts";
 import { setsSeenBy } from "./cluster-view.ts";
+import { GATEWAY_HOST, type LabGateway } from "./gateway-books.ts";
 import { LabProcess } from "./lab-process.ts";
 import { LabZookeeper } from "./lab-zookeeper.ts";
 import { repositoryIn } from "./restored-reads.ts";
@@ -16,6 +17,7 @@ import { type LabNode, SENTINEL_PORT, type Target, type TargetOptions } from "./
 
 const PORT = 7000;
 const PEER_PORT = 17_000;
+const SECRET = "no secret in a laboratory";
 const SESSION_MS = 3000;
 const FORM_MS_MAX = 90_000;
 /** Slow, so that slots are on the move for some time. */
@@ -70,7 +72,7 @@ export class DkvTarget implements Target {
       "write-quorum": `${writeQuorum}`,
       "cluster-initial-sets": `${sets}`,
       "cluster-announce-ip": node.address.host,
-      "cluster-secret": "no secret in a laboratory",
+      "cluster-secret": SECRET,
       "cluster-zookeeper-session-timeout": `${SESSION_MS}`,
       "cluster-redirect": "auto",
       "cluster-move-rate": MOVE_RATE,
@@ -84,6 +86,17 @@ export class DkvTarget implements Target {
     const program = node.program === undefined ? DKV : [node.program];
     const flags = [...words, ...SMALL, ...this.#tlsFlags];
     node.process.start([...network.under(node.host), ...under, ...program, ...flags]);
+  }
+
+  startGateway(): LabGateway {
+    const { network, directory } = this.#options;
+    const address = { host: network.addressOf(GATEWAY_HOST), port: PORT };
+    const process = new LabProcess(join(directory, `${GATEWAY_HOST}.log`));
+    const ports = ["--port", `${PORT}`, "--bind", address.host, "--protected-mode", "no"];
+    const cluster = ["--zookeeper", this.coordination.address, "--cluster-secret", SECRET];
+    const flags = [...ports, ...cluster, ...this.#tlsFlags];
+    process.start([...network.under(GATEWAY_HOST), ...DKV, "gateway", ...flags]);
+    return { address, process };
   }
 
   /** A node without a directory registers as a new one, and is taken in where a member is missing. */

@@ -60,6 +60,7 @@ const values = new Command("npm run chaos --")
   .option("--overlap <share>", "of the faults that begin while another one lasts", "0.25")
   .option("--messages", "clients also publish, subscribe and cache at every node", false)
   .option("--users", "users are made and deleted, and no node may admit a deleted one", false)
+  .option("--gateway", "clients also write through a gateway, and get no unknown outcome", false)
   .option("--feed", "in place of clients, a redis-server writes, and dkv follows it", false)
   .option("--backup", "in the end all disks are wiped, and the backup must have every write", false)
   .option("--no-long-units", "no long scripts or wide units: on a busy machine they stop writers")
@@ -92,6 +93,7 @@ const values = new Command("npm run chaos --")
     readonly longUnits: boolean;
     readonly messages: boolean;
     readonly users: boolean;
+    readonly gateway: boolean;
     readonly feed: boolean;
     readonly backup: boolean;
     readonly json?: string;
@@ -150,6 +152,7 @@ function optionsOf(target: TargetName, directory: string): CampaignOptions {
     hasMessages: values.messages,
     hasUsers: values.users,
     hasLongUnits: values.longUnits && target === "dkv" && !values.feed,
+    hasGateway: values.gateway,
     hasFeed: values.feed,
     hasBackup: values.backup,
     overlap: moves === undefined ? Number(values.overlap) : 0,
@@ -228,6 +231,12 @@ function checkUpgrade(program: string): void {
     refuse(`${program} is no program: name the dist/dkv of an earlier release`);
 }
 
+function checkGateway(): void {
+  const isOther = (values.moves ?? values.counters ?? values.upgradeFrom) !== undefined;
+  if (isOther || values.feed || values.target !== "dkv")
+    refuse("with --gateway, leave out --moves, --counters, --upgrade-from, --feed and --target");
+}
+
 async function run(): Promise<number> {
   if (values.upgradeFrom !== undefined) checkUpgrade(values.upgradeFrom);
   if (values.announcePrimary && values.mode !== "plain")
@@ -240,6 +249,7 @@ async function run(): Promise<number> {
     refuse("a fed dkv takes no writes: leave out --moves, --counters, --messages and --target");
   if (values.backup && (values.feed || values.counters !== undefined || values.target !== "dkv"))
     refuse("--backup checks the clients' keys in dkv: leave out --feed, --counters and --target");
+  if (values.gateway) checkGateway();
   if (values.counters !== undefined) return await countDuring(Number(values.counters));
   const target = targetOf(values.target);
   return values.isolated ? await runInside(target, values.directory!) : await runOutside(target);

@@ -11,9 +11,9 @@ const why = whyNoZookeeper() || whyNotIsolated();
 if (why !== "") console.warn(`skipped: the fault campaign in the plain mode: ${why}`);
 
 test.skipIf(why !== "")(
-  "a plain cluster keeps its databases, transfers and job queues through a kill, a partition and a handover",
+  "a plain cluster keeps its databases, transfers and job queues through a kill, a partition and a handover, and its gateway leaves no outcome unknown",
   async () => {
-    const small = ["--mode", "plain", "--zookeepers", "1", "--rate", "100"];
+    const small = ["--mode", "plain", "--zookeepers", "1", "--rate", "100", "--gateway"];
     const { exitCode, report, output } = await runChaos(
       ["--seed", SEED, "--once", "--faults", FAULTS.join(), ...small],
       RUN_MS_MAX,
@@ -24,6 +24,9 @@ test.skipIf(why !== "")(
     expect(report.acknowledged).toBeGreaterThan(300);
     const { done, sums, jobs } = report.transactions!;
     expect(Math.min(done, sums, jobs)).toBeGreaterThan(20);
+    expect(report.gateway!.done).toBeGreaterThan(100);
+    expect(report.gateway!.settled).toBeGreaterThan(0);
+    expect(report.gateway!.unknown).toBe(0);
   },
   RUN_MS_MAX + 10_000,
 );

@@ -2,6 +2,7 @@
 import Table from "cli-table3";
 import { msOf, type Outage } from "./availability.ts";
 import type { CampaignOptions, CampaignResult, FaultRun, MovesResult } from "./campaign.ts";
+import type { GatewayCounts } from "./gateway-books.ts";
 import { clientsFor } from "./lab-clients.ts";
 import type { LongUnitCounts } from "./long-units.ts";
 import type { ClientCounts } from "./recorded-history.ts";
@@ -29,6 +30,8 @@ export interface Report {
   readonly moves: MovesSummary | undefined;
   /** Undefined in a sharded cluster. */
   readonly transactions: TransactionCounts | undefined;
+  /** Undefined without a gateway. */
+  readonly gateway: GatewayCounts | undefined;
   /** Undefined if there were none. */
   readonly longUnits: LongUnitCounts | undefined;
   readonly outages: number;
@@ -78,6 +81,7 @@ export function summarize(options: CampaignOptions, result: CampaignResult): Rep
     failovers,
     moves: result.moves === undefined ? undefined : summarizeMoves(result.moves),
     transactions: result.transactions,
+    gateway: result.gateway,
     longUnits: result.longUnits,
     outages: outages.length,
     outageMsMax: longestOf(outages),
@@ -178,6 +182,10 @@ export function textOf(report: Report): string {
     ["  refused", report.refused],
     ["  outcome unknown", report.unknown],
     ...rowsOfTransactions(report.transactions),
+    ...Object.entries(report.gateway ?? {}).map(([name, count]): [string, number] => [
+      `through the gateway: ${name}`,
+      count,
+    ]),
     ...rowsOfLongUnits(report.longUnits),
     ...Object.entries(report.replicaReads ?? {}).map(([way, count]): [string, number] => [
       `reads at replicas, ${way}`,
