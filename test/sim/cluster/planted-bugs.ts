@@ -346,8 +346,8 @@ export const CLUSTER_BUGS: readonly ClusterBug[] = [
   {
     name: "the refused commands of a pipeline are sent again in another order",
     file: "src/routing/forwarding.ts",
-    correct: "sort((a, b) => a.place - b.place)",
-    wrong: "sort((a, b) => b.place - a.place)",
+    correct: "sort((a, b) => a.place - b.place)) {",
+    wrong: "sort((a, b) => b.place - a.place)) {",
     mode: "plain",
     theme: "handover",
     shownBy: /own databases|alone uses/,
