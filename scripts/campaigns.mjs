@@ -67,11 +67,18 @@ const CAMPAIGNS = {
     run: () => run("compose.mjs"),
   },
   production: {
-    about: "the Debian package and docs/production.md, on three machines with systemd",
+    about:
+      "the Debian package and docs/production.md, on machines with systemd and sshd; takes --only",
     run() {
       run("build.mjs");
-      for (const flags of [[], ["--tls"]])
-        run("run-campaign.mjs", ["test/production/main.ts", ...flags]);
+      const previous = options.includes("--previous")
+        ? []
+        : ["--previous", `${built("bec5563d")}.deb`];
+      for (const flags of [
+        ["--old-folder", "--whole-package", "--package", "dist/dkv.deb"],
+        ["--tls", "--disturb"],
+      ])
+        run("run-campaign.mjs", ["test/production/main.ts", ...flags, ...previous, ...options]);
     },
   },
   upgrade: {
@@ -139,9 +146,10 @@ ${Object.entries(CAMPAIGNS)
   .join("\n")}`;
 
 const given = process.argv.slice(2);
-const optionsAt = given[0] === "check" && given[1]?.startsWith("--") ? 1 : given.length;
+const optionsAt =
+  ["check", "production"].includes(given[0]) && given[1]?.startsWith("--") ? 1 : given.length;
 const args = given.slice(0, optionsAt);
-/** Only the campaign `check` has any. */
+/** Only the campaigns `check` and `production` have any. */
 const options = given.slice(optionsAt);
 const unknown = args.find((word) => !Object.hasOwn(CAMPAIGNS, word));
 if (unknown !== undefined) {

@@ -1,4 +1,4 @@
-/** `bun scripts/debian-package.ts <program> [--uncompressed]`: packs the built file and deploy/debian with dpkg-deb, into the program's folder. */
+/** `bun scripts/debian-package.ts <program>`: packs the built file and deploy/debian with dpkg-deb, into the program's folder. */
 import * as fs from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
@@ -51,7 +51,7 @@ function fillTree(tree: string, program: Buffer, architecture: string): void {
 }
 
 /** Returns the exit status. */
-function pack(path: string, isCompressed: boolean): number {
+function pack(path: string): number {
   const output = join(dirname(path), "dkv.deb");
   // The package of an earlier build must not pass for this one.
   fs.rmSync(output, { force: true });
@@ -69,8 +69,7 @@ function pack(path: string, isCompressed: boolean): number {
     const tree = join(scratch, "tree");
     fillTree(tree, program, architecture);
     // Every dpkg reads gzip, and it packs faster than the default, xz.
-    const compression = isCompressed ? ["-Zgzip", "-z6"] : ["-Znone"];
-    const words = ["dpkg-deb", "--root-owner-group", ...compression, "--build", tree, output];
+    const words = ["dpkg-deb", "--root-owner-group", "-Zgzip", "-z6", "--build", tree, output];
     if (!Bun.spawnSync(words, { stderr: "inherit" }).success) return 1;
     console.error(`dkv: ${output} is ready, for ${architecture}`);
     return 0;
@@ -79,4 +78,4 @@ function pack(path: string, isCompressed: boolean): number {
   }
 }
 
-process.exitCode = pack(process.argv[2]!, process.argv[3] !== "--uncompressed");
+process.exitCode = pack(process.argv[2]!);

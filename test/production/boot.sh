@@ -1,6 +1,6 @@
 #!/bin/sh
 # boot.sh FOLDER NAME LAB TOOLS [ZOOKEEPER]: boots systemd and sshd in FOLDER/root, on overlays of this system's programs.
-# LAB has the shared file system and the keys, and TOOLS the unpacked packages of sshd and sudo.
+# LAB has the shared file system and the keys, and the builds of dkv are beside it. TOOLS has the packages of sshd and sudo.
 # It has to be the first process of new namespaces (machines.ts). Every change stays in FOLDER.
 set -eu
 [ $$ = 1 ]
@@ -17,6 +17,7 @@ done
 for part in bin sbin lib lib64; do ln -sfn usr/$part $part; done
 cp --remove-destination /etc/hosts etc/hosts
 cp "$3/keys/host" "$3/keys/operator.pub" etc/ssh
+mount --mkdir --bind -o ro "$3/../programs" opt/programs
 mount --bind "$3/backups" var/backups/dkv
 if [ $# = 5 ]; then mount --mkdir --bind -o ro "$5" opt/zookeeper; fi
 
@@ -60,6 +61,7 @@ if [ ! -e /var/prepared ]; then
 
   useradd --system --home-dir /run/sshd --shell /usr/sbin/nologin sshd || [ $? = 9 ]
   useradd --create-home --shell /bin/bash --password '*' deploy
+  chmod 700 ~deploy
   rm -f /etc/sudoers.d/*
   echo 'deploy ALL=(ALL:ALL) NOPASSWD: ALL' > /etc/sudoers.d/deploy
   chmod 440 /etc/sudoers /etc/sudoers.d/deploy

@@ -1,6 +1,6 @@
 /**
- * The applications of a cluster. One finds the primary by Sentinel, and one for each node stays connected to it: all add
- * numbers to a set. Others log in at both ports again and again.
+ * The applications of a cluster. One finds the primary by Sentinel, and one for each node stays connected to it: all write
+ * new keys. Another one logs in at both ports again and again.
  *
  * They take password and CA from the operator's folder at their start, and again at `reread`.
  */
@@ -9,21 +9,28 @@ import * as fs from "node:fs";
 import { join } from "node:path";
 import { Redis } from "ioredis";
 
-const KEY = "written";
 const WRITE_PAUSE_MS = 100;
 const LOGIN_PAUSE_MS = 250;
 const COMMAND_MS_MAX = 30_000;
-const PROGRESS_MS_MAX = 120_000;
+const PROGRESS_MS_MAX = 300_000;
 const PROGRESS_WRITES = 20;
+/** Several clients may get their replies in another order than that of the log. */
+const ORDER_SLACK = 10;
 /** A node that does not run, or stops, fails no login. */
 const NODE_IS_DOWN = /ECONN|EHOSTUNREACH|EPIPE|ETIMEDOUT|is closed|disconnected|timed out/;
+
+interface Login {
+  readonly password: string;
+  readonly tls?: { ca: Buffer };
+}
 
 export class Load {
   readonly acknowledged = new Set<string>();
   hosts: readonly string[];
   readonly #folder: string;
   readonly #failures: string[] = [];
-  #login: { password: string; tls?: { ca: Buffer } } = { password: "" };
+  #login: Login;
+  #lastLogin: Promise<unknown> = Promise.resolve();
   #next = 0;
   #clients: Promise<void>[] = [];
   #isRunning = false;
@@ -31,12 +38,30 @@ export class Load {
   constructor(folder: string, hosts: readonly string[]) {
     this.#folder = folder;
     this.hosts = hosts;
-    this.reread();
+    this.#login = this.#readLogin();
   }
 
-  reread(): void {
+  get login(): Login {
+    return this.#login;
+  }
+
+  /** Returns when no login with the former files is under way. */
+  async reread(): Promise<void> {
+    this.#login = this.#readLogin();
+    await this.#lastLogin.catch(() => undefined);
+  }
+
+  async expectLogin(login: Login, isAccepted: boolean): Promise<void> {
+    for (const host of this.hosts)
+      for (const port of [6379, 26_379]) {
+        const attempt = this.#connect(host, port, login).then((client) => client.disconnect());
+        await (isAccepted ? attempt : assert.rejects(attempt, /WRONGPASS|certificate/));
+      }
+  }
+
+  #readLogin(): Login {
     const ca = join(this.#folder, "ca.pem");
-    this.#login = {
+    return {
       password: fs.readFileSync(join(this.#folder, "password"), "utf8").trim(),
       ...(fs.existsSync(ca) && { tls: { ca: fs.readFileSync(ca) } }),
     };
@@ -70,10 +95,11 @@ export class Load {
 
   /** Returns the acknowledged writes that a node does not return. */
   async missingAt(host: string): Promise<Set<string>> {
-    const expected = new Set(this.acknowledged);
+    const expected = [...this.acknowledged];
     const client = await this.#connect(host, 6379);
     try {
-      return expected.difference(new Set(await client.smembers(KEY)));
+      const counts = await Promise.all(expected.map((key) => client.exists(key)));
+      return new Set(expected.filter((_, at) => counts[at] === 0));
     } finally {
       client.disconnect();
     }
@@ -89,8 +115,19 @@ export class Load {
     }
   }
 
-  async #connect(host: string, port: number): Promise<Redis> {
-    const { password, tls } = this.#login;
+  /** Forgets the writes that a procedure has given up. They have to follow each other, and none may be in `kept`. */
+  async giveUpOneSpan(kept: ReadonlySet<string>): Promise<void> {
+    const order = [...this.acknowledged];
+    const missing = await this.missingAt(this.hosts[0]!);
+    assert.deepEqual([...missing.intersection(kept)], []);
+    const isMissing = (key: string) => missing.has(key);
+    const span = order.findLastIndex(isMissing) - order.findIndex(isMissing);
+    assert(span <= missing.size + ORDER_SLACK, "writes were lost at two times");
+    for (const key of missing) this.acknowledged.delete(key);
+    console.log(`${missing.size} writes are given up`);
+  }
+
+  async #connect(host: string, port: number, { password, tls } = this.#login): Promise<Redis> {
     let cause: unknown;
     const client = new Redis({
       host,
@@ -117,9 +154,9 @@ export class Load {
   }
 
   async #write(client: Redis): Promise<void> {
-    const number = `${this.#next++}`;
-    await client.sadd(KEY, number);
-    this.acknowledged.add(number);
+    const key = `written:${this.#next++}`;
+    await client.set(key, "1");
+    this.acknowledged.add(key);
   }
 
   #noteFailure(where: string, error: unknown): void {
@@ -178,7 +215,8 @@ export class Load {
       const host = this.hosts[(turn >> 1) % this.hosts.length]!;
       const port = turn % 2 === 0 ? 6379 : 26_379;
       try {
-        (await this.#connect(host, port)).disconnect();
+        this.#lastLogin = this.#connect(host, port).then((client) => client.disconnect());
+        await this.#lastLogin;
       } catch (error) {
         if (!NODE_IS_DOWN.test(`${error}`)) this.#noteFailure(`login at ${host}:${port}`, error);
       }

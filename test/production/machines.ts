@@ -4,16 +4,16 @@
  * REQUIRES: runs in namespaces of its own (../chaos/isolation.ts).
  */
 import * as fs from "node:fs";
-import { dirname, join } from "node:path";
+import { join } from "node:path";
 import { $, type Subprocess } from "bun";
 import { between, LabNetwork } from "../chaos/lab-network.ts";
+import { TOOLS } from "./downloads.ts";
 
 export const HOSTS = ["db1", "db2", "db3"];
 export const LATER_HOSTS = ["db4", "db5", "db6"];
 export const STAGING_HOSTS = ["stage1", "stage2", "stage3"];
 export const SUDO_PASSWORD = "it's $ecret";
 
-const TOOLS = join(import.meta.dirname, "../../data/production/tools");
 const UNSHARE = "unshare --fork --kill-child --pid --mount --uts --ipc --cgroup".split(" ");
 const BOOT_POLLS_MAX = 1200;
 const SSH_CONFIG = `User deploy
@@ -23,20 +23,6 @@ StrictHostKeyChecking yes
 KexAlgorithms curve25519-sha256
 Ciphers aes128-gcm@openssh.com
 `;
-
-/** Unpacks sshd and sudo for the machines. This system gets neither. */
-export async function unpackTools(): Promise<void> {
-  if (fs.existsSync(TOOLS)) return;
-  const downloads = join(dirname(TOOLS), "downloads");
-  fs.mkdirSync(downloads, { recursive: true });
-  await $`apt-get -qq -o APT::Sandbox::User=root download openssh-server libwrap0 sudo`.cwd(
-    downloads,
-  );
-  for (const name of fs.readdirSync(downloads))
-    await $`dpkg-deb --extract ${join(downloads, name)} ${TOOLS}.part`;
-  fs.renameSync(`${TOOLS}.part`, TOOLS);
-  fs.rmSync(downloads, { recursive: true });
-}
 
 export class Machines {
   readonly network = new LabNetwork([...HOSTS, ...LATER_HOSTS, ...STAGING_HOSTS]);

@@ -11,19 +11,15 @@ export class Operator {
   readonly hasTls: boolean;
   readonly environment: Record<string, string>;
 
-  constructor(home: string, hasTls: boolean) {
+  /** `build` is a folder with dkv and dkv.deb. */
+  constructor(home: string, build: string, hasTls: boolean) {
     this.folder = join(home, "Ann's $HOME folder");
     this.settings = join(this.folder, "dkv-cluster");
     this.programs = join(home, "bin");
     this.hasTls = hasTls;
     this.environment = { PATH: `${this.programs}:/usr/sbin:/usr/bin`, HOME: home };
     for (const each of [this.folder, this.programs]) fs.mkdirSync(each);
-    fs.symlinkSync(join(this.folder, "dist/dkv"), join(this.programs, "dkv"));
-  }
-
-  /** Puts a folder with dkv and dkv.deb in the place of `dist`, as a build does. */
-  useBuild(build: string): void {
-    fs.rmSync(join(this.folder, "dist"), { force: true });
     fs.symlinkSync(build, join(this.folder, "dist"));
+    fs.symlinkSync(join(build, "dkv"), join(this.programs, "dkv"));
   }
 }

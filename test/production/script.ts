@@ -58,7 +58,7 @@ function labCommands(machines: Machines, operator: Operator): Record<string, Lab
       started ??= new Load(operator.settings, HOSTS);
       await started.stop();
       if (hosts.length > 0) started.hosts = hosts;
-      started.reread();
+      await started.reread();
       started.start();
       await started.expectProgress();
     },

@@ -104,6 +104,8 @@ export interface ApplyFlags extends RunFlags {
   readonly source?: string;
   readonly sourceKey?: string;
   readonly sourceCredentials?: string;
+  readonly undoFlush?: boolean;
+  readonly restart?: readonly string[];
 }
 
 export interface ApplyProcedure extends Procedure<ApplyFlags> {

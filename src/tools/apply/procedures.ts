@@ -5,6 +5,8 @@ import type { ApplyProcedure } from "./procedure.ts";
 import { REBUILD_CLUSTER } from "./rescue/rebuild-cluster.ts";
 import { REPLACE_MACHINES } from "./rescue/replace-machines.ts";
 import { RESTORE_BACKUP } from "./rescue/restore-backup.ts";
+import { UNDO_FLUSH } from "./rescue/undo-flush.ts";
+import { RESTART_SERVICES } from "./restart-services.ts";
 
 /** The first runs if no option chooses another. */
 export const PROCEDURES: readonly ApplyProcedure[] = [
@@ -13,4 +15,6 @@ export const PROCEDURES: readonly ApplyProcedure[] = [
   REPLACE_MACHINES,
   REBUILD_CLUSTER,
   RESTORE_BACKUP,
+  UNDO_FLUSH,
+  RESTART_SERVICES,
 ];

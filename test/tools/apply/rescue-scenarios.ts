@@ -4,6 +4,7 @@ import { readFolder } from "../../../src/tools/apply/folder/folder-store.ts";
 import type { SetupPlan } from "../../../src/tools/setup/machine-files.ts";
 import { Bench, HOSTS, LATER_HOSTS, NEW, OLD, packageOf } from "./bench.ts";
 import { emptyMachine, members } from "./model.ts";
+import type { ModelProgram } from "./model-site.ts";
 import type { Scenario } from "./scenarios.ts";
 
 export const BACKUP = "/var/backups/dkv/main";
@@ -185,4 +186,44 @@ const RESTORES: Scenario[] = [
   },
 ];
 
-export const RESCUE_SCENARIOS: readonly Scenario[] = [...REPLACEMENTS, ...REBUILDS, ...RESTORES];
+/** The model keeps the exported moment in a file of the machine's programs, and an import gives it to all nodes. */
+const flushPrograms: ModelProgram = (world, machine, [program, tool, ...words], options) => {
+  const done = { status: 0, stdout: "", stderr: "" };
+  const history = machine.services["dkv"]!.data!.history;
+  expect(options.user).toBe("dkv");
+  if (program === "rm") delete machine.programs[words[0]!];
+  else if (tool === "export") {
+    expect(words.join(" ")).toEndWith(`--before-flush --history ${history}`);
+    expect(options.variables!["DKV_BACKUP_KEY_FILE"]).toBe("/etc/dkv/backup.key");
+    const { until } = world.backups[words[0]!]!.find((it) => it.history === history)!;
+    machine.programs[words[1]!] = `${until}`;
+  } else {
+    expect([words[1], options.variables!["DKV_CLI_AUTH"]?.length]).toEqual(["--keep-existing", 64]);
+    for (const host of HOSTS)
+      world.machines[host]!.services["dkv"]!.data!.frame = Number(machine.programs[words[0]!]);
+  }
+  return done;
+};
+
+const UNDONE_FLUSH: Scenario = {
+  name: "an undone flush, with a second history in the backup",
+  prepare: () => Bench.serving(),
+  occasion(bench, round) {
+    bench.programs = [flushPrograms];
+    bench.world.backups[BACKUP] = [{ history: "before a restore", from: 1, until: 2 }];
+    write(bench, 0, 100 * round);
+    return { undoFlush: true };
+  },
+  verify(bench, round) {
+    expectAll(bench, 100 * round);
+    expect(Object.keys(bench.world.machines["db1"]!.programs).join()).not.toContain(".rdb");
+    expect(bench.world.stops).toEqual([]);
+  },
+};
+
+export const RESCUE_SCENARIOS: readonly Scenario[] = [
+  ...REPLACEMENTS,
+  ...REBUILDS,
+  ...RESTORES,
+  UNDONE_FLUSH,
+];

@@ -4,6 +4,7 @@ import { X509Certificate } from "node:crypto";
 import { readFolder } from "../../../src/tools/apply/folder/folder-store.ts";
 import type { ApplyFlags } from "../../../src/tools/apply/procedure.ts";
 import { withNewNames, withZookeeperPath } from "../../../src/tools/apply/rescue/folder-edits.ts";
+import { UNDO_FLUSH } from "../../../src/tools/apply/rescue/undo-flush.ts";
 import { Bench, HOSTS, NEW, OLD, packageOf, removeBenches } from "./bench.ts";
 import { bootAll, isServing, processes } from "./model.ts";
 import { ModelSite } from "./model-site.ts";
@@ -37,6 +38,8 @@ test.each<[Partial<ApplyFlags>, string, (bench: Bench) => unknown]>([
   [{ from: ["db1"] }, "a majority still answers", (bench) => lose(bench, "db2")],
   [{ from: ["db2"] }, "db2 has no data of a replica set", loseTwo],
   [{ from: ["db1"], replace: ["db1"] }, "both name db1", loseTwo],
+  [{ undoFlush: true }, "installs no package", intact],
+  [{ restart: ["zookeeper"] }, "no machine has a service zookeeper", intact],
   [{ restore: true, at: "500" }, "has no such moment", loseAll],
   [{ restore: true, source: BACKUP }, "db1/dkv.conf:", intact],
   [{ restore: true, source: "file:///var//backups/dkv/" }, "would write its backup into", intact],
@@ -66,6 +69,15 @@ test.each<[Partial<ApplyFlags>, string, (bench: Bench) => unknown]>([
   const { exitCode, text } = await apply(bench, flags);
   expect([exitCode, text]).toEqual([2, expect.stringContaining(words)]);
   expect(snapshot()).toEqual(before);
+});
+
+test("--undo-flush refuses while the backup may lack the flush", async () => {
+  const bench = serving.copy();
+  const site = new ModelSite(bench.world, []);
+  const cluster = site.openCluster();
+  site.openCluster = () => ({ ...cluster, save: async () => ["db1 answers: ERR"] });
+  const { exitCode, text } = await bench.run(UNDO_FLUSH, { undoFlush: true }, site);
+  expect([exitCode, text]).toEqual([2, expect.stringContaining("may lack the flush: db1")]);
 });
 
 test("--restore needs a dkv that can fetch beside the data", async () => {

@@ -63,6 +63,15 @@ export const SCENARIOS: readonly Scenario[] = [
     },
   },
   {
+    name: "a restart of ZooKeeper",
+    prepare: () => Bench.serving(),
+    occasion: () => ({ restart: ["dkv-zookeeper"] }),
+    verify({ world }, round) {
+      expect(new Set(world.stops)).toEqual(new Set(HOSTS.map((host) => `${host} dkv-zookeeper`)));
+      expect(world.stops.length).toBeGreaterThanOrEqual(3 * round);
+    },
+  },
+  {
     name: "more machines",
     prepare: () => Bench.serving(),
     occasion({ world }, round) {
