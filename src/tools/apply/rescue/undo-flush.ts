@@ -9,7 +9,7 @@ import { PROGRAM } from "../folder/services.ts";
 import { directiveOf } from "../folder/settings-text.ts";
 import { sessionOf } from "../machine-steps.ts";
 import { requireMachines } from "../match-folder.ts";
-import type { ApplyProcedure, Plan, ProcedureContext, Step } from "../procedure.ts";
+import type { ApplyProcedure, ProcedureContext, ProcedurePlan, Step } from "../procedure.ts";
 import { rescueOf, timeText } from "./rescue-steps.ts";
 
 const FILE = `${PLACES.home}/before-flush.rdb`;
@@ -51,7 +51,7 @@ function targetWords({ endpoint, settings }: MachineFolder): string[] {
   return ["-h", endpoint.host, "-p", `${endpoint.port}`, ...(endpoint.isTls ? tls : [])];
 }
 
-async function plan(context: ProcedureContext): Promise<Plan> {
+async function plan(context: ProcedureContext): Promise<ProcedurePlan> {
   const { folder, cluster, debian, site } = context;
   if (debian !== undefined)
     throw new ToolError("--undo-flush installs no package", { hint: "Upgrade first." });
