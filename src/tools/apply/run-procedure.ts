@@ -98,7 +98,11 @@ async function carryOut<Flags extends RunFlags>(
   if (!isEmpty && flags.yes !== true && !(await site.ask("Apply it?")))
     throw new ToolError("nothing was changed", { exitCode: EXIT_FAILED });
   requireUnchanged(storedFolder);
-  await runSteps(plan.steps, site).finally(() => noteCluster(context));
+  try {
+    await runSteps(plan.steps, site);
+  } finally {
+    await noteCluster(context);
+  }
   if (readFolder(storedFolder.path).record.unfinished?.isOnlyChecking === true)
     storeRecord(storedFolder.path, { unfinished: undefined });
   if (!isEmpty) for (const line of ["Done.", ...(plan.lastWords ?? [])]) site.say(line);
