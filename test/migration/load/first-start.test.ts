@@ -1,5 +1,5 @@
 /** A start beside Redis's files. */
-import { expect, test } from "bun:test";
+import { expect, spyOn, test } from "bun:test";
 import { randomBytes } from "node:crypto";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -7,6 +7,7 @@ import { join } from "node:path";
 import { DiskError, StartupError } from "../../../src/base/errors.ts";
 import { passRedisFiles } from "../../../src/migration/load/first-start.ts";
 import { checkDirectory } from "../../../src/store/check/check-directory.ts";
+import { Log } from "../../../src/wal/log.ts";
 import { string } from "../../commands/dump/old-encodings.ts";
 import { CrashStates, seededRandom } from "../../support/crash-states.ts";
 import { until } from "../../support/dkv-cluster.ts";
@@ -156,7 +157,11 @@ test("data that dkv cannot hold stops the start, unless import-skip names it", a
 });
 
 test("a directory that has data keeps it, and gets a warning", async () => {
-  const first = await beside({}).start();
+  // The directory keeps the first format, as one of an older version.
+  const raise = spyOn(Log.prototype, "raiseFormat").mockReturnValue(undefined);
+  const first = await beside({})
+    .start()
+    .finally(() => raise.mockRestore());
   const client = await RawConnection.open(first.port);
   await askValue(client, "SET", "own", "1");
   client.close();
