@@ -39,6 +39,7 @@ const OPTIONS = {
   nodes: [(value) => value === 1 || value === 3, "1 or 3"],
   password: [(value) => typeof value === "string", "a string"],
   http: [(value) => typeof value === "boolean", "true or false"],
+  gateway: [(value) => typeof value === "boolean", "true or false"],
   directives: [isObject, 'an object such as { maxmemory: "512mb" }'],
 };
 
@@ -55,6 +56,10 @@ function checkOptions(options) {
     if (value !== undefined && !isValid(value))
       throw new TypeError(`dkv: the option '${name}' must be ${expected}`);
   }
+  if (options.gateway && options.nodes === 1)
+    throw new TypeError(
+      "dkv: a gateway needs a replica set: remove the option 'nodes', or make it 3",
+    );
 }
 
 /** Returns pairs of name and text, in the order in which they apply. */
@@ -173,7 +178,13 @@ async function start(options = {}) {
     return state.index;
   };
   try {
-    const plan = { nodeCount: options.nodes ?? 1, hasHttp: options.http ?? false, directives };
+    const { gateway: hasGateway = false, http: hasHttp = false } = options;
+    const plan = {
+      nodeCount: options.nodes ?? (hasGateway ? 3 : 1),
+      hasHttp,
+      hasGateway,
+      directives,
+    };
     await ask({ kind: "open", plan });
   } catch (error) {
     await stop();

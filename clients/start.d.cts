@@ -6,6 +6,8 @@ export type DirectiveValue = string | number | boolean;
 export interface StartOptions {
   /** 1, the default, for a server by itself; 3 for a plain replica set. */
   readonly nodes?: 1 | 3 | undefined;
+  /** Puts `dkv gateway` at the address, so that connections outlast killWriter(). `nodes` is then 3. */
+  readonly gateway?: boolean | undefined;
   /** The password of the user `default`. The URLs contain it. */
   readonly password?: string | undefined;
   /** Gives `httpUrl` and `consoleUrl`. */
@@ -39,7 +41,7 @@ export interface DkvNode extends DkvAddress {
   start(): Promise<void>;
 }
 
-/** The address of a set leads each new connection to the writer. */
+/** The address of a set is that of its gateway, or leads each new connection to the writer. */
 export interface Dkv extends DkvAddress, AsyncDisposable {
   readonly nodes: readonly DkvNode[];
   /** Resolves with the writer, after a failover that is under way. Rejects if too few nodes run. */

@@ -64,7 +64,7 @@ esac
 
 case "${1:-}" in
   # Some of these are programs of the system, too.
-  server | check | repair | users | cli | cluster | bench | import | export | restore | verify | backup | playground | help) dkv "$@" ;;
+  server | gateway | check | repair | users | cli | cluster | bench | import | export | restore | verify | backup | playground | help) dkv "$@" ;;
   /opt/bitnami/scripts/*/run.sh) shift && serve "$@" ;;
   "" | -*) serve "$@" ;;
 esac

@@ -47,7 +47,8 @@ function fillTree(tree: string, program: Buffer, architecture: string): void {
   add("usr/share/doc/dkv/copyright", 0o644, read("LICENSE"));
   const units = "usr/lib/systemd/system";
   add(`${units}/dkv.service`, 0o644, packagedUnit());
-  add(`${units}/dkv-zookeeper.service`, 0o644, read("deploy/debian/dkv-zookeeper.service"));
+  for (const unit of ["dkv-zookeeper.service", "dkv-gateway.service"])
+    add(`${units}/${unit}`, 0o644, read(`deploy/debian/${unit}`));
 }
 
 /** Returns the exit status. */

@@ -3,14 +3,18 @@
  *
  *     clients ──► balancer ──► the writer        node ──► its EnsemblePort ──► MemoryEnsemble
  *
- * The balancer and the ensemble of a set run in this process.
+ * The balancer and the ensemble of a set run in this process. A gateway, which is a process too, takes the place of the clients' balancer.
  */
+import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { SystemClock } from "../../src/base/clock.ts";
 import type { NodeDocument, ReplicaSetDocument } from "../../src/cluster/coordination/documents.ts";
 import { MemoryEnsemble } from "../../src/cluster/coordination/memory-ensemble.ts";
 import { childrenOf } from "../../src/cluster/coordination/memory-tree.ts";
 import { idsOf, nodePath, SETS_PATH, setPath } from "../../src/cluster/coordination/paths.ts";
+import { lookUp } from "../../src/config/catalogue.ts";
+import type { DirectiveName } from "../../src/config/directives.ts";
+import { SHARED_DIRECTIVES } from "../../src/config/shared-directives.ts";
 import { configurationText, type Setting } from "./configuration.ts";
 import type { EnsemblePort } from "./ensemble-port.ts";
 import { NodeProcess } from "./node-process.ts";
@@ -20,6 +24,7 @@ import { type Condition, holdsWithin } from "./waiting.ts";
 export interface Plan {
   readonly nodeCount: number;
   readonly hasHttp: boolean;
+  readonly hasGateway?: boolean;
   readonly directives: readonly Setting[];
 }
 
@@ -31,10 +36,15 @@ const WAIT_MS_MAX = 60_000;
 const POLL_MS = 25;
 const NO_QUORUM = "too few nodes run to have a writer: call start() of a node that is down";
 
+/** A gateway takes the shared directives from the writer, and would not follow CONFIG SET for one that it is given. */
+const isOfGateway = ([name]: Setting) =>
+  !SHARED_DIRECTIVES.has(lookUp(name)?.name as DirectiveName);
+
 export class Deployment {
   readonly #directory: string;
   readonly #ensemble = new MemoryEnsemble(new SystemClock());
   readonly #nodes: NodeProcess[] = [];
+  #gateway: NodeProcess | undefined;
   #hasHttp = false;
   /** The ports of the balancers, or those of the only node. */
   #entry: { readonly port: number; readonly httpPort: number | undefined } | undefined;
@@ -60,7 +70,7 @@ export class Deployment {
     return { ...this.#entry, nodes };
   }
 
-  async open({ nodeCount, hasHttp, directives }: Plan): Promise<void> {
+  async open({ nodeCount, hasHttp, hasGateway, directives }: Plan): Promise<void> {
     this.#hasHttp = hasHttp;
     const isSet = nodeCount > 1;
     const own = [...DEFAULTS, ...(isSet ? SET_DEFAULTS : [])];
@@ -83,6 +93,26 @@ export class Deployment {
     await this.#untilReady();
     const { port, httpPort } = this.#nodes[0]!;
     this.#entry = isSet ? await this.#openBalancers() : { port, httpPort };
+    if (hasGateway)
+      this.#entry = { ...this.#entry, port: await this.#openGateway(directives, secret) };
+  }
+
+  /** Resolves with its port. */
+  async #openGateway(directives: readonly Setting[], secret: string): Promise<number> {
+    const ensemblePort = await this.#openEnsemblePort();
+    const directory = join(this.#directory, "gateway");
+    mkdirSync(directory);
+    this.#gateway = new NodeProcess({
+      directory,
+      isGateway: true,
+      configuration: configurationText(SET_DEFAULTS, directives.filter(isOfGateway)),
+      port: await reservePort(),
+      httpPort: undefined,
+      flags: ["--cluster-secret", secret, "--zookeeper", `${HOST}:${ensemblePort.port}/`],
+      onExit: () => ensemblePort.endSessions(),
+    });
+    await this.#launch(this.#gateway);
+    return this.#gateway.port;
   }
 
   /** Resolves with the index of the writer. */
@@ -120,7 +150,7 @@ export class Deployment {
   /** Kills all nodes. No node starts afterwards. */
   async close(): Promise<void> {
     this.#isClosed = true;
-    await Promise.all(this.#nodes.map((node) => node.kill()));
+    await Promise.all([...this.#nodes, this.#gateway].map((node) => node?.kill()));
   }
 
   get #isSet(): boolean {

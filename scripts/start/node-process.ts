@@ -16,6 +16,7 @@ export interface NodeProcessOptions {
   readonly port: number;
   readonly httpPort: number | undefined;
   readonly flags: readonly string[];
+  readonly isGateway?: boolean;
   onExit(): void;
 }
 
@@ -90,9 +91,10 @@ export class NodeProcess extends LocalProcess {
   }
 
   #commandLine(): string[] {
-    const { directory, port, httpPort = 0, flags } = this.#options;
+    const { directory, port, httpPort = 0, flags, isGateway } = this.#options;
     return [
-      ...[process.execPath, ...process.execArgv, NO_ORPHANS, MAIN, `${directory}.conf`],
+      ...[process.execPath, ...process.execArgv, NO_ORPHANS, MAIN],
+      ...[isGateway ? "gateway" : "server", `${directory}.conf`],
       ...["--dir", directory, "--bind", HOST, "--port", `${port}`, "--http-port", `${httpPort}`],
       ...flags,
     ];

@@ -118,9 +118,11 @@ test.skipIf(Bun.which("redis-cli") === null)(
 test.skipIf(Bun.which("redis-cli") === null)(
   "playground --mode plain: the addresses and commands that it prints work, also after a failover",
   async () => {
-    const port = freePorts(6);
+    const port = freePorts(7);
     const ports = ["--port", `${port}`, "--sentinel-port", `${port + 3}`];
-    const playground = await start("--mode", "plain", ...ports);
+    const playground = await start("--mode", "plain", ...ports, "--gateway-port", `${port + 6}`);
+    expect(playground.output).toContain(`dies: redis://127.0.0.1:${port + 6}\n`);
+    expect(await askAll(port + 6, [["INCR", "through the gateway"]])).toEqual([1]);
     const [, writer, replica] = /all keys +writer (\d+) +replicas (\d+)/.exec(playground.output)!;
     const sentinels = [3, 4, 5].map((at) => `127.0.0.1:${port + at}`);
     expect(playground.output).toContain(`mymaster: ${sentinels.join(" ")}\n`);

@@ -31,6 +31,7 @@ describe.skipIf(!HAS_DPKG)("the Debian package", () => {
     const files = (await $`dpkg-deb --contents ${file}`.text()).match(/^-.*/gm)!;
     expect(files.map((line) => line.replace(/ root\/root .* \./, " ")).sort()).toEqual([
       "-rw-r--r-- /etc/needrestart/conf.d/dkv.conf",
+      "-rw-r--r-- /usr/lib/systemd/system/dkv-gateway.service",
       "-rw-r--r-- /usr/lib/systemd/system/dkv-zookeeper.service",
       "-rw-r--r-- /usr/lib/systemd/system/dkv.service",
       "-rw-r--r-- /usr/share/doc/dkv/copyright",

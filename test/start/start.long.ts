@@ -9,6 +9,7 @@ import { reservePort } from "../../scripts/start/ports.ts";
 import { AnsweredWrites } from "../support/answered-writes.ts";
 import { askAll, until } from "../support/dkv-cluster.ts";
 import { runCommand } from "../support/managed-dkv.ts";
+import { askValue, nextValue, RawConnection } from "../support/raw-connection.ts";
 import { isRunning, listenersOf, Project, parentOf, ROOT } from "./project.ts";
 
 const TEST_MS_MAX = 400_000;
@@ -92,6 +93,19 @@ test.each([1, 3] as const)(
     await expect(failed).rejects.toThrow("Did you mean 'maxmemory'?");
   },
 );
+
+test("with a gateway, one connection outlasts killWriter", async () => {
+  await using dkv = await start({ gateway: true, password: "word" });
+  const client = await RawConnection.open(dkv.port);
+  expect(await askValue(client, "GET", "count")).toStartWith("-NOAUTH");
+  await askValue(client, "AUTH", "word");
+  expect(await askValue(client, "INCR", "count")).toBe(1);
+  await dkv.killWriter();
+  expect(await askValue(client, "INCR", "count")).toBe(2);
+  await dkv.stop();
+  expect(await nextValue(client)).toBe("(closed)");
+  await expect(start({ gateway: true, nodes: 1 })).rejects.toThrow("needs a replica set");
+});
 
 test("stop ends a request that is under way", async () => {
   const dkv = await start();

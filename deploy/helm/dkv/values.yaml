@@ -178,7 +178,7 @@ service:
 podDisruptionBudget:
   enabled: true
 
-# Closes the nodes' peer port and ZooKeeper to other pods.
+# Closes the nodes' peer port and ZooKeeper to other pods, except those with the label `dkv/gateway: <release>`.
 networkPolicy:
   enabled: false
   # The peers that may reach the ports for clients, Sentinel and HTTP, as in a NetworkPolicy's `from`. Empty: all.

@@ -1,6 +1,5 @@
 /** The directives of a gateway. It reads those of a node, so a node's file serves, and has other defaults for a few. */
 import { tmpdir } from "node:os";
-import { StartupError } from "../../base/errors.ts";
 import type { Config } from "../../config/config.ts";
 import type { DirectiveName, DirectiveValues } from "../../config/directives.ts";
 
@@ -37,12 +36,7 @@ Example:
 `;
 }
 
-/** Throws StartupError. */
 export function configureGateway(config: Config): void {
-  if (config.get("zookeeper") === "")
-    throw new StartupError(
-      "a gateway needs zookeeper host:port[,host:port…][/path], as the nodes have it",
-    );
   const byDefault = <Name extends DirectiveName>(name: Name, value: DirectiveValues[Name]) => {
     if (!config.isGiven(name)) config.adopt(name, value);
   };

@@ -103,7 +103,10 @@ export class GatewayServer implements RunningNode {
       onCommitted: () => undefined,
     });
     const gateway = new GatewayServer(parts, settings, coordinator, { cluster, storeLog });
-    await gateway.#serve();
+    await gateway.#serve().catch(async (error: unknown) => {
+      await gateway.stop();
+      throw error;
+    });
     return gateway;
   }
 

@@ -112,6 +112,10 @@ export function nodeSettings(config: Config, surroundings: Surroundings): NodeSe
 
 /** For a gateway, which has no peer port. Throws StartupError. */
 export function linkSettings(config: Config, surroundings: Surroundings): LinkSettings {
+  if (config.get("zookeeper") === "")
+    throw new StartupError(
+      "a gateway needs zookeeper host:port[,host:port…][/path], as the nodes have it",
+    );
   const secret = secretOf(config, surroundings);
   return { secret, peerTls: peerTlsSettings(config, 0, secret) };
 }

@@ -30,6 +30,8 @@ const EXIT_USAGE = 2;
 const DEFAULTS = { port: 7000, sets: 2, nodesPerSet: 3 };
 /** As from Redis's 6379 to Sentinel's 26379. */
 const SENTINEL_PORT_OFFSET = 20_000;
+/** Beyond the ports of all nodes, and below that of the page. */
+const GATEWAY_PORT_OFFSET = 79;
 const PORT_MAX = 65_535;
 /** More nodes than this are slow in one process. */
 const NODES_MAX = 60;
@@ -57,6 +59,8 @@ interface PlaygroundArguments extends PlaygroundShape {
   readonly directory: string | undefined;
   /** The page's port; 0 for none, undefined for the default. */
   readonly httpPort: number | undefined;
+  /** The same for the gateway. */
+  readonly gatewayPort: number | undefined;
 }
 
 interface Flags {
@@ -67,6 +71,7 @@ interface Flags {
   readonly nodes: number;
   readonly sentinelPort?: number;
   readonly httpPort?: number;
+  readonly gatewayPort?: number;
   readonly dir?: string;
 }
 
@@ -136,10 +141,29 @@ class Run {
     // Ctrl-C works before the cluster has started, too.
     const started = await Promise.race([this.#playground.start(), this.#ended.promise]);
     if (typeof started === "number") return started;
+    const gatewayLines = await this.#openGateway();
+    if (this.#playground.isStopping) return await this.#ended.promise;
     this.#openPage();
-    this.#greet(started);
+    this.#greet(started, gatewayLines);
     this.#environment.onLine(() => this.#startStopped());
     return await this.#ended.promise;
+  }
+
+  /** Returns the lines for the greeting. The playground does without a gateway whose default port is taken. */
+  async #openGateway(): Promise<string[]> {
+    const { mode, port, gatewayPort } = this.#shape;
+    const chosen = gatewayPort ?? (mode === "plain" ? port + GATEWAY_PORT_OFFSET : 0);
+    if (chosen === 0) return [];
+    try {
+      await Promise.race([this.#playground.startGateway(chosen), this.#ended.promise]);
+    } catch (error) {
+      if (gatewayPort !== undefined || !(error instanceof StartupError)) throw error;
+      return ["", "There is no gateway, since its port is taken: choose one with --gateway-port."];
+    }
+    return [
+      "",
+      `A gateway keeps your connection when a node dies: redis://${PLAYGROUND_HOST}:${chosen}`,
+    ];
   }
 
   /** Opens it after the nodes' ports, so that it takes none of them. */
@@ -197,7 +221,7 @@ class Run {
     this.#playground.startStopped().catch((error: unknown) => this.#ended.reject(error));
   }
 
-  #greet(topology: Topology): void {
+  #greet(topology: Topology, gatewayLines: readonly string[]): void {
     const { mode, sets, nodesPerSet } = this.#shape;
     const quorum = writeQuorumOf(this.#shape);
     const bold = (text: string) => this.#styled("bold", text);
@@ -222,6 +246,7 @@ class Run {
         "",
         ...rows,
         ...(isPlain ? ["", ...waysToConnect(this.#playground.ports, this.#shape)] : []),
+        ...gatewayLines,
         ...this.#pageLines(),
         "",
         "Try, in another terminal:",
@@ -362,6 +387,11 @@ function parse(
       `port of the page that shows the cluster and runs the demo; 0 for none (default: ${PAGE_PORT_OFFSET} above --port, or the next free one)`,
       wholeNumber(0, PORT_MAX),
     )
+    .option(
+      "--gateway-port <port>",
+      `port of a gateway, whose connections outlast failovers; 0 for none (default: in plain mode, ${GATEWAY_PORT_OFFSET} above --port)`,
+      wholeNumber(0, PORT_MAX),
+    )
     .option("--dir <dir>", "an empty directory for files and logs, kept (default: a temporary one)")
     .addHelpText(
       "after",
@@ -379,7 +409,7 @@ function parse(
 }
 
 function withDefaults(flags: Flags): PlaygroundArguments {
-  const { mode, slotHash, port, sets, nodes, sentinelPort, httpPort, dir } = flags;
+  const { mode, slotHash, port, sets, nodes, sentinelPort, httpPort, gatewayPort, dir } = flags;
   const isPlain = mode === "plain";
   return {
     mode,
@@ -389,6 +419,7 @@ function withDefaults(flags: Flags): PlaygroundArguments {
     nodesPerSet: nodes,
     sentinelPort: sentinelPort ?? (isPlain ? port + SENTINEL_PORT_OFFSET : 0),
     httpPort,
+    gatewayPort,
     directory: dir,
   };
 }

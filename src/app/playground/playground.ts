@@ -4,6 +4,7 @@
  *
  *     MemoryEnsemble ── MemoryCoordinator ── ClusterServer :7000 ── <dir>/7000, <dir>/7000.log
  *                    ── MemoryCoordinator ── ClusterServer :7001 ── …
+ *                    ── MemoryCoordinator ── GatewayServer, at a port after those of the nodes
  *
  * The ensemble's data ends with the process, so a directory can be used only once.
  */
@@ -24,6 +25,8 @@ import type { Topology, TopologySet } from "../../cluster/topology.ts";
 import { Config } from "../../config/config.ts";
 import { TurnExecutor } from "../../lsm/worker/turn-executor.ts";
 import type { Server } from "../../server/server.ts";
+import { configureGateway } from "../gateway/gateway-config.ts";
+import { GatewayServer } from "../gateway/gateway-server.ts";
 import { ClusterServer } from "../node/cluster-server.ts";
 import { nodeSettings } from "../node/cluster-settings.ts";
 import { divideMemory } from "../node/memory-plan.ts";
@@ -140,6 +143,7 @@ export class Playground {
   /** A node's log stays open across its restarts. */
   readonly #loggers = new Map<number, RootLogger>();
   #front: ClusterServer | undefined = undefined;
+  #gateway: GatewayServer | undefined = undefined;
   #isStopping = false;
 
   constructor(
@@ -200,6 +204,28 @@ export class Playground {
     return topology;
   }
 
+  /** Resolves when the gateway serves. Throws StartupError if the port is taken. REQUIRES: start() has resolved. */
+  async startGateway(port: number): Promise<void> {
+    const { clock, fileSystem } = this.#parts;
+    const directory = path.join(this.#directory, "gateway");
+    fileSystem.makeDirectory(directory);
+    const parts = this.#partsOf(port, directory, new NodeLifetime(clock, fileSystem));
+    configureGateway(parts.config);
+    const coordinator = new MemoryCoordinator(this.#ensemble, {
+      clock,
+      sessionTimeoutMs: SESSION_TIMEOUT_MS,
+    });
+    const onShutdown = () => void this.#stopGateway().catch(this.#parts.onFatal);
+    const settings = { secret: Buffer.from(this.#secret) };
+    this.#gateway = await GatewayServer.start({ ...parts, onShutdown }, settings, coordinator);
+  }
+
+  async #stopGateway(): Promise<void> {
+    const gateway = this.#gateway;
+    this.#gateway = undefined;
+    await gateway?.stop();
+  }
+
   /** Starts the stopped nodes with the data in their directories. Throws StartupError. */
   async startStopped(): Promise<void> {
     if (this.#isStopping) return;
@@ -229,7 +255,7 @@ export class Playground {
   /** Stops all nodes, one after the other. */
   async stop(): Promise<void> {
     this.#isStopping = true;
-    await Promise.all(this.#stopping.values());
+    await Promise.all([this.#stopGateway(), ...this.#stopping.values()]);
     for (const [port, { node }] of this.#nodes) {
       this.#nodes.delete(port);
       await node.stop();

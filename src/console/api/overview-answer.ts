@@ -73,6 +73,8 @@ export interface Overview {
   readonly sets: readonly OverviewSet[];
   /** By set, each set's by address; spares last. */
   readonly nodes: readonly OverviewNode[];
+  /** The addresses of the gateways with a link to this node; undefined if there is none. */
+  readonly gateways?: readonly string[] | undefined;
   readonly moves: readonly OverviewMove[];
   /** Undefined if no move is under way, or there is no estimate. */
   readonly movesEtaSeconds: number | undefined;

@@ -163,6 +163,11 @@ interface Sight {
   readonly seesCluster: boolean;
 }
 
+function gatewaysOf({ cluster }: ServerContext): string[] | undefined {
+  const linked = cluster?.gateways?.linked ?? [];
+  return linked.length === 0 ? undefined : linked.map(({ address }) => address).sort();
+}
+
 /** Returns a text with everything that the answer follows from, the user's rights included. */
 function stampOf(call: ConsoleCall, watch: Watch, { seesFigures, seesCluster }: Sight): string {
   const { cluster, runId } = call.context;
@@ -175,6 +180,7 @@ function stampOf(call: ConsoleCall, watch: Watch, { seesFigures, seesCluster }: 
     may(call, "cluster|moves"),
     seesCluster && watch.planned.revision,
     seesFigures && watch.survey.revision,
+    seesFigures && Bun.hash.crc32(`${gatewaysOf(call.context)}`),
   ].join();
 }
 
@@ -196,6 +202,7 @@ function partsOf(call: ConsoleCall, watch: Watch, { seesFigures, seesCluster }: 
     coordination: observation.coordination ?? "connected",
     sets: observation.sets.map(shownSet),
     nodes: observation.nodes.map(shownNode),
+    gateways: seesFigures ? gatewaysOf(context) : undefined,
     findings: findingsOf(observation),
     moves: moving?.moves ?? [],
     movesEtaSeconds: moving?.movesEtaSeconds,

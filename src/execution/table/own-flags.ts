@@ -196,7 +196,8 @@ export const changesIndexes =
 export const trustsNodes = among("cluster|functions bgsave ft._read ft._write ts._read");
 export const showsPrimary = among(`time lastsave debug pubsub|* slowlog|* latency|*
   memory|stats memory|doctor`);
-export const needsNode = among(`save bgsave bgrewriteaof sync psync compact scrub trial failover
+export const needsNode =
+  among(`save bgsave bgrewriteaof sync psync compact scrub trial finalize failover
   config|rewrite feed|open cluster|functions cluster|clients ft._read ft._write ts._read`);
 export const isDrastic =
   among(`flushall flushdb swapdb shutdown debug failover replicaof slaveof script|flush function|flush function|restore

@@ -17,6 +17,7 @@ import { addCheckCommand } from "./check/check-command.ts";
 import { type ClusterPicture, withCamera } from "./cluster-picture.ts";
 import {
   backupLine,
+  gatewayLine,
   headline,
   nodesTable,
   pictureJson,
@@ -96,6 +97,7 @@ const VIEWS: readonly {
         headline(picture, style, findings),
         ...backupLine(picture, findings, style),
         ...formatLine(picture),
+        ...gatewayLine(picture),
       ];
       const parts = [
         `${head.join("\n")}\n`,

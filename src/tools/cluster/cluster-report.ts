@@ -10,7 +10,8 @@ import {
 import { healingText, readHealing, readRefusal } from "../../base/slots/healing-report.ts";
 import { SLOT_COUNT } from "../../base/slots/slot.ts";
 import { slotCount } from "../../base/slots/slot-ranges.ts";
-import { bytesText, countText, durationText } from "../../base/text/figures.ts";
+import { bytesText, counted, countText, durationText } from "../../base/text/figures.ts";
+import { NodeReading } from "../../health/node-reading.ts";
 import { LAG_FRAMES_MAX } from "../../health/observation.ts";
 import type { Finding } from "../../health/rule.ts";
 import { formatAddress } from "../client/resp-client.ts";
@@ -18,6 +19,7 @@ import { type Style, textTable } from "../terminal/text-table.ts";
 import { shortId, writerOf } from "./cluster-names.ts";
 import {
   allNodes,
+  askedNodes,
   type ClusterPicture,
   type NodePicture,
   type SetPicture,
@@ -26,6 +28,7 @@ import { findingsIn, isGrave } from "./picture-findings.ts";
 import { spansJson, spansText } from "./slot-spans.ts";
 
 const UNKNOWN = "-";
+const GATEWAYS_NAMED_MAX = 8;
 
 function slotsText({ slots, isDraining }: SetPicture, style: Style): string {
   const text = slots.length === 0 ? "none" : spansText(slots);
@@ -112,6 +115,26 @@ export function backupLine(
   const isDoubted = findings.some((it) => isGrave(it) && it.name.startsWith("backup-"));
   if (ages.length === 0 || ages.length < sets.length || isDoubted) return [];
   return [`backup ${style.good("ok")}: restorable up to ${durationText(Math.max(...ages))} ago`];
+}
+
+/** Returns the gateways that have a link to any node, by their addresses. */
+function gatewaysOf(picture: ClusterPicture) {
+  const parts = askedNodes(picture).flatMap(({ info }) =>
+    new NodeReading(info, 0).list("cluster_gateway"),
+  );
+  return [...new Map(parts.map((each) => [each.get("id"), each])).values()]
+    .map((each) => ({ address: each.get("address") ?? "", version: each.get("version") ?? "" }))
+    .sort((a, b) => a.address.localeCompare(b.address, "en", { numeric: true }));
+}
+
+/** Returns no line without gateways. */
+export function gatewayLine(picture: ClusterPicture): string[] {
+  const names = gatewaysOf(picture).map(({ address }) => address);
+  if (names.length === 0) return [];
+  const rest = names.length > GATEWAYS_NAMED_MAX ? ", …" : "";
+  return [
+    `${counted(names.length, "gateway")}: ${names.slice(0, GATEWAYS_NAMED_MAX).join(", ")}${rest}`,
+  ];
 }
 
 function healingOf({ nodes }: Pick<SetPicture, "nodes">) {
@@ -229,6 +252,7 @@ export function pictureJson(picture: ClusterPicture) {
     mode: picture.mode,
     epoch: picture.epoch,
     slots: { total: SLOT_COUNT, served: picture.slotsServed },
+    gateways: gatewaysOf(picture),
     sets: picture.sets.map(({ id, epoch, slots, isDraining, nodes }) => ({
       ...{ id, epoch, slots: spansJson(slots), isDraining },
       healing: healingOf({ nodes }),

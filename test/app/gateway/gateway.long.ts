@@ -7,6 +7,7 @@ import {
   type GatewayProcess,
   until,
 } from "../../support/dkv-cluster.ts";
+import { runDkv } from "../../support/managed-dkv.ts";
 import {
   askEach,
   askValue,
@@ -15,6 +16,7 @@ import {
   RawConnection,
   silentClient,
 } from "../../support/raw-connection.ts";
+import { differingReplies } from "./same-replies.ts";
 
 let cluster: DkvCluster;
 let first: GatewayProcess;
@@ -93,6 +95,17 @@ test("a gateway shows itself as a primary, with the data's figures and the clust
   expect(role).toEqual(["master", 0, []]);
   expect(hello).toContain("master");
   expect(policy).toEqual(["maxmemory-policy", "volatile-lru"]);
+});
+
+test("each command gets the primary's reply at a gateway", async () => {
+  const node = await primary();
+  expect(await differingReplies(node.port, first.port)).toEqual([]);
+  await node.ask("FLUSHALL");
+});
+
+test("cluster status lists the gateways", async () => {
+  const { stdout } = await runDkv(["cluster", "status", "-p", `${first.port}`]);
+  expect(stdout).toMatch(new RegExp(`^2 gateways: .*:${first.port}\\b`, "m"));
 });
 
 test("messages pass between gateways and nodes, in order and counted", async () => {

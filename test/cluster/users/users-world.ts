@@ -65,14 +65,24 @@ export class UsersWorld extends CoordinatedWorld {
     this.#showTopology();
   }
 
+  /** REQUIRES: no node is registered with this index. */
+  startGateway(index: number): Promise<void> {
+    return this.start(index, undefined, undefined, true);
+  }
+
   /** Starts a process of the node, with `own` as the users of its configuration. */
-  async start(index: number, own?: StoredLines, admitted = Promise.resolve()): Promise<void> {
+  async start(
+    index: number,
+    own?: StoredLines,
+    admitted = Promise.resolve(),
+    isGateway = false,
+  ): Promise<void> {
     const id = idOf(index);
     const { clock, logger } = this;
     const coordinator = this.connect();
     const topology = new CurrentTopology(new Topology(0, []));
     const users = new ClusterUsers({
-      ...{ coordinator, clock, logger, topology, nodeId: id, admitted },
+      ...{ coordinator, clock, logger, topology, nodeId: id, admitted, isGateway },
       port: {
         start: (receiver) => {
           node.receiver = receiver;

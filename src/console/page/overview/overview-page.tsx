@@ -19,6 +19,7 @@ import "./overview.css";
 const POLL_MS = 2000;
 /** The node answers within two seconds, even if other nodes do not. */
 const ANSWER_MS_MAX = 5000;
+const GATEWAYS_NAMED_MAX = 4;
 const MODES = { single: "A server by itself", plain: "Plain cluster", sharded: "Sharded cluster" };
 const TONES = { critical: "bad", warning: "warn", notice: "neutral" } as const;
 const LACKS = {
@@ -94,6 +95,13 @@ function shapeText({ mode, sets, nodes, lacks, figuresEveryMs }: Overview): stri
   return parts.filter(Boolean).join(" · ");
 }
 
+function gatewayText({ gateways }: Overview): string[] {
+  if (gateways === undefined) return [];
+  const rest = gateways.length > GATEWAYS_NAMED_MAX ? ", …" : "";
+  const names = gateways.slice(0, GATEWAYS_NAMED_MAX).join(", ");
+  return [`${countOf(gateways.length, "gateway")}: ${names}${rest}`];
+}
+
 function headlineOf({ findings, lacks, nodes }: Overview): string {
   const count = findings.filter(({ weight }) => weight !== "notice").length;
   if (count > 0)
@@ -113,7 +121,7 @@ function Attention({ overview }: { readonly overview: Overview }) {
     <section class={`attention ${tone}`} aria-label="Attention">
       <div class="attention-head">
         <h2 aria-live="polite">{headlineOf(overview)}</h2>
-        <p>{shapeText(overview)}</p>
+        <p>{[shapeText(overview), ...gatewayText(overview)].join(" · ")}</p>
       </div>
       {findings.length + lacks.length > 0 && (
         <ul>

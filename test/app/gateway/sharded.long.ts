@@ -1,0 +1,105 @@
+/** A gateway before two replica sets of one node each, with TLS between all of them. */
+import { afterAll, beforeAll, expect, test } from "bun:test";
+import { join } from "node:path";
+import { peerTlsFlags, removeCertificates } from "../../support/certificates.ts";
+import { DkvCluster, type GatewayProcess, until } from "../../support/dkv-cluster.ts";
+import { freePort } from "../../support/ports.ts";
+import { askValue, nextValue, RawConnection } from "../../support/raw-connection.ts";
+
+const KEYS = Array.from({ length: 20 }, (_, at) => `key:${at}`);
+const LIBRARY = "#!lua name=own\nredis.register_function('one', function() return 1 end)";
+
+let cluster: DkvCluster;
+let gateway: GatewayProcess;
+const tlsFlags = peerTlsFlags();
+const tlsPort = freePort();
+
+beforeAll(async () => {
+  const flags = [...tlsFlags, "--appendfsync", "no", "--cluster-quorum-timeout", "30000"];
+  cluster = await DkvCluster.start({
+    sets: 2,
+    nodesPerSet: 1,
+    writeQuorum: 1,
+    slotHash: "crc16",
+    flags,
+  });
+  gateway = await cluster.addGateway([
+    ...tlsFlags,
+    "--tls-port",
+    `${tlsPort}`,
+    "--tls-auth-clients",
+    "no",
+  ]);
+});
+
+afterAll(async () => {
+  await cluster?.stop();
+  removeCertificates();
+});
+
+test("a gateway serves all keys without MOVED, also to a client that has read the map, which names only nodes", async () => {
+  const [slots, ...replies] = await gateway.pipeline([
+    ["CLUSTER", "SLOTS"],
+    ...KEYS.map((key) => ["SET", key, key]),
+    ["MGET", ...KEYS],
+    ["DBSIZE"],
+    ["KEYS", "*"],
+  ]);
+  const ports = (slots as [number, number, [string, number]][]).map(([, , [, port]]) => port);
+  expect(ports.sort()).toEqual(cluster.nodes.map(({ port }) => port).sort());
+  expect(replies.slice(0, -1)).toEqual([...KEYS.map(() => "OK"), KEYS, KEYS.length]);
+  expect((replies.at(-1) as string[]).sort()).toEqual(KEYS.toSorted());
+});
+
+test("functions, scripts and indexes through a gateway concern all replica sets", async () => {
+  const script = "return redis.call('get', KEYS[1])";
+  const [name, sha] = await gateway.pipeline([
+    ["FUNCTION", "LOAD", LIBRARY],
+    ["SCRIPT", "LOAD", script],
+  ]);
+  expect(name).toBe("own");
+  expect(`${await gateway.ask("FUNCTION", "LIST")}`).toContain("own");
+  expect(await gateway.ask("FCALL", "one", "0")).toBe(1);
+  expect(await gateway.pipeline(KEYS.map((key) => ["EVALSHA", `${sha}`, "1", key]))).toEqual(KEYS);
+  expect(await gateway.ask(..."FT.CREATE all PREFIX 1 doc: SCHEMA name TAG".split(" "))).toBe("OK");
+  await gateway.pipeline(KEYS.map((key) => ["HSET", `doc:${key}`, "name", "x"]));
+  expect(await gateway.ask(..."FT.SEARCH all * LIMIT 0 0".split(" "))).toEqual([KEYS.length]);
+});
+
+test("a client with TLS gets the messages of nodes and of its own gateway", async () => {
+  const subscriber = await RawConnection.open(tlsPort, { rejectUnauthorized: false });
+  await askValue(subscriber, "SUBSCRIBE", "news");
+  for (const place of [gateway, ...cluster.nodes]) {
+    await place.ask("PUBLISH", "news", `${place.port}`);
+    expect(await nextValue(subscriber)).toEqual(["message", "news", `${place.port}`]);
+  }
+  subscriber.close();
+});
+
+test("a gateway without the nodes' password does not start", async () => {
+  const open = cluster.prepareGateway(tlsFlags);
+  for (const each of cluster.nodes) await each.kill();
+  for (const each of cluster.nodes) each.launch(["--requirepass", "word"]);
+  open.launch();
+  expect(await open.exited()).toBe(1);
+  expect(open.output).toContain("give it the same requirepass");
+  for (const each of cluster.nodes) await each.kill();
+  for (const each of cluster.nodes) each.launch();
+  await until("the cluster is back", async () => (await gateway.ask("DBSIZE")) === 2 * KEYS.length);
+});
+
+test("a gateway refuses to serve while an older node is there, and serves again after its upgrade", async () => {
+  const subscriber = await RawConnection.open(gateway.port);
+  await askValue(subscriber, "SUBSCRIBE", "news");
+  const old = cluster.prepare();
+  old.preload = join(import.meta.dirname, "../../support/earlier-version.ts");
+  old.launch();
+  await until("the gateway sees it", async () => (await gateway.readiness()).includes("0.12.0"));
+  expect(await nextValue(subscriber)).toBe("(closed)");
+  expect(await gateway.ask("GET", "key:0")).toContain("runs dkv 0.12.0, which has no gateways");
+  await old.stop();
+  old.preload = undefined;
+  old.launch();
+  await gateway.untilReady();
+  await until("it serves", async () => (await gateway.ask("GET", "key:0")) === "key:0");
+});
