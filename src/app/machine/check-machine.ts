@@ -10,7 +10,7 @@ import type { Clock } from "../../base/clock.ts";
 import { StartupError } from "../../base/errors.ts";
 import type { LocalSystem } from "../../base/process/local-system.ts";
 import { WEIGHTS } from "../../health/rule.ts";
-import { PLACES, targetOf } from "../../tools/setup/machine-files.ts";
+import { GATEWAY_FILE, PLACES, targetOf } from "../../tools/setup/machine-files.ts";
 import {
   endsStart,
   type MachineFinding,
@@ -58,8 +58,9 @@ async function checkServices(
   system: LocalSystem,
   clock: Clock,
 ): Promise<MachineReport> {
-  const service = await Service.find("dkv", system);
-  requireSettings(folder, system);
+  const isGateway = system.exists(join(folder ?? PLACES.settings, GATEWAY_FILE));
+  const service = await Service.find("dkv", system, isGateway ? "dkv-gateway" : "dkv");
+  if (!isGateway) requireSettings(folder, system);
   const machine = new Machine(folder, system, clock);
   const incomplete = folder === undefined ? [] : checkFolder(folder, system);
   if (incomplete.length > 0) return { findings: incomplete };
@@ -86,7 +87,7 @@ async function checkServices(
   const findings = [...new Map(all.map((finding) => [finding.title, finding])).values()].sort(
     (a, b) => WEIGHTS.indexOf(a.weight) - WEIGHTS.indexOf(b.weight),
   );
-  if (settings === undefined) return { findings };
+  if (settings === undefined || isGateway) return { findings };
   const host = settings.config.get("cluster-announce-ip");
   return { findings, host, directory: settings.fileOf("dir")!.path };
 }
@@ -108,14 +109,17 @@ async function checkDkv(
   const created = (["logfile", "unixsocket"] as const).flatMap(
     (name) => settings.fileOf(name) ?? [],
   );
-  const places = await gather([
+  const ofNode = () => [
     checkDirectory(settings.fileOf("dir")!, service, machine, settings.config.get("min-free-disk")),
-    ...created.map((file) => checkCreatable(file, service, machine)),
     checkBackup(settings, service, machine),
+  ];
+  const places = await gather([
+    ...(machine.isGateway ? [] : ofNode()),
+    ...created.map((file) => checkCreatable(file, service, machine)),
   ]);
   return {
     findings: [...files, ...settings.judge(), ...places],
-    ports: { service, settingsFile: targetOf("dkv.conf"), ports: settings.ports },
+    ports: { service, settingsFile: machine.settingsFile, ports: settings.ports },
   };
 }
 

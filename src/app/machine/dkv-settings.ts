@@ -1,4 +1,4 @@
-/** Reads dkv.conf as the service would, and has the server's own code judge it. */
+/** Reads dkv.conf or gateway.conf as the service would, and has the server's own code judge it. */
 import { isAbsolute, resolve } from "node:path";
 import { readTextFile } from "../../base/disk/text-file.ts";
 import { StartupError } from "../../base/errors.ts";
@@ -11,13 +11,14 @@ import { fileOf, READ_FROM_DIR } from "../../config/paths.ts";
 import { type Assignment, readEnvironment, readFileSource } from "../../config/sources.ts";
 import { readConfiguredUsers } from "../../execution/access/configured-users.ts";
 import { CommandNames } from "../../execution/table/command-names.ts";
-import { PLACES, targetOf } from "../../tools/setup/machine-files.ts";
+import { PLACES } from "../../tools/setup/machine-files.ts";
 import {
   type MachineFinding,
   type MachineFindingName,
   machineFinding,
 } from "../../tools/setup/machine-findings.ts";
-import { clusterSettings, peerTlsOf } from "../node/cluster-settings.ts";
+import { configureGateway } from "../gateway/gateway-config.ts";
+import { clusterSettings, linkSettings, peerTlsOf } from "../node/cluster-settings.ts";
 import { openRing } from "../node/multiplexing.ts";
 import { zookeeperTls } from "../node/open-coordinator.ts";
 import { TlsSetup } from "../node/tls-setup.ts";
@@ -56,7 +57,7 @@ export class DkvSettings {
   constructor(machine: Machine, variables: Readonly<Record<string, string>>) {
     this.#machine = machine;
     this.variables = variables;
-    this.#file = machine.locate(targetOf("dkv.conf"));
+    this.#file = machine.locate(machine.settingsFile);
     this.#lines = [
       ...readFileSource(this.#file, (pattern) => machine.locateIncluded(pattern)),
       ...readEnvironment(variables).assignments,
@@ -73,6 +74,7 @@ export class DkvSettings {
       }),
     );
     this.config = Config.of([...this.#lines, ...located]);
+    if (machine.isGateway) configureGateway(this.config);
   }
 
   /** The service's working directory is not that of this process. */
@@ -145,7 +147,7 @@ export class DkvSettings {
     ];
   }
 
-  /** Returns undefined for a standalone server, and for settings that judge() refuses. */
+  /** Returns undefined for a standalone server, for a gateway, and for settings that judge() refuses. */
   #clusterSettings(): ReturnType<typeof clusterSettings> | undefined {
     try {
       return this.#openCluster();
@@ -158,7 +160,10 @@ export class DkvSettings {
   #openCluster(): ReturnType<typeof clusterSettings> | undefined {
     if (!this.config.get("cluster-enabled")) return undefined;
     const { addresses } = new SystemHost();
-    return clusterSettings(this.config, { addresses, readText: readTextFile });
+    const surroundings = { addresses, readText: readTextFile };
+    if (!this.#machine.isGateway) return clusterSettings(this.config, surroundings);
+    linkSettings(this.config, surroundings);
+    return undefined;
   }
 
   /** The ports at which the node expects a ZooKeeper server on its own machine. */

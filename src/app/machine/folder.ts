@@ -1,11 +1,16 @@
 /** Checks that a machine's folder has arrived whole. */
 import { basename, join } from "node:path";
 import type { LocalSystem } from "../../base/process/local-system.ts";
-import { isCutShort, targetOf, ZOOKEEPER_FILES } from "../../tools/setup/machine-files.ts";
+import {
+  GATEWAY_FILE,
+  isCutShort,
+  targetOf,
+  ZOOKEEPER_FILES,
+} from "../../tools/setup/machine-files.ts";
 import { type MachineFinding, machineFinding } from "../../tools/setup/machine-findings.ts";
 
 /** The kinds of files that `cluster init` writes. */
-const NEVER_EMPTY = /^(dkv\.conf|secrets\.conf|zoo\.cfg|myid)$|\.(key|pem)$/;
+const NEVER_EMPTY = /^((dkv|gateway|secrets)\.conf|zoo\.cfg|myid)$|\.(key|pem)$/;
 /** A setting whose value is a file beside dkv.conf or zoo.cfg. */
 const FILE_SETTING = /^[\w.-]+[ \t=]+(\/etc\/dkv(?:-zookeeper)?\/[\w.-]+)[ \t]*$/gm;
 
@@ -35,7 +40,7 @@ function checkComplete(folder: string, system: LocalSystem): MachineFinding[] {
   const names = system.list(folder);
   const targets = names.map(targetOf);
   const lacking = names
-    .filter((name) => name === "dkv.conf" || name === "zoo.cfg")
+    .filter((name) => ["dkv.conf", GATEWAY_FILE, "zoo.cfg"].includes(name))
     .flatMap((name) => [...`${system.read(join(folder, name))}`.matchAll(FILE_SETTING)])
     .map(([, path]) => path!)
     .filter((path) => !targets.includes(path) && !system.exists(path))

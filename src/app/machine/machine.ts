@@ -2,7 +2,7 @@
 import { dirname, join, resolve } from "node:path";
 import type { Clock } from "../../base/clock.ts";
 import type { LocalSystem } from "../../base/process/local-system.ts";
-import { PLACES, targetOf } from "../../tools/setup/machine-files.ts";
+import { GATEWAY_FILE, PLACES, targetOf } from "../../tools/setup/machine-files.ts";
 
 /** A path or a port that a line of the settings names. */
 export interface Named {
@@ -59,7 +59,20 @@ export class Machine {
   }
 
   get hasZookeeper(): boolean {
-    const file = targetOf("zoo.cfg");
+    return this.#has("zoo.cfg");
+  }
+
+  get isGateway(): boolean {
+    return this.#has(GATEWAY_FILE);
+  }
+
+  /** The path of dkv's first file of settings, as the service sees it. */
+  get settingsFile(): string {
+    return targetOf(this.isGateway ? GATEWAY_FILE : "dkv.conf");
+  }
+
+  #has(name: string): boolean {
+    const file = targetOf(name);
     return this.folder === undefined ? this.system.exists(file) : this.isPlanned(file);
   }
 }

@@ -1,5 +1,5 @@
 /**
- * One of the package's two services, and the files as it sees them: by its user's rights, within the sandbox of its unit.
+ * One of the package's services, and the files as it sees them: by its user's rights, within the sandbox of its unit.
  *
  * Child processes do the looking. They can run as that user, which NFS may allow more than root, and a mount that hangs stops
  * only them. Without the user they run as this process does, and without systemd there is no sandbox.
@@ -40,15 +40,15 @@ export const isWithin = (path: string, directory: string) =>
   `${path}/`.startsWith(directory.replace(/\/?$/, "/"));
 
 export class Service {
-  /** Of the unit and of its user. */
+  /** Of its user. */
   readonly name: string;
   readonly userId: number | undefined;
   readonly #system: LocalSystem;
   readonly #unit: readonly (readonly [name: string, value: string])[];
 
   /** Throws ToolError if this process cannot act as the service's user. */
-  static async find(name: string, system: LocalSystem): Promise<Service> {
-    const shown = await system.runWithin(["systemctl", "show", "-p", PROPERTIES, name], LOOK_MS);
+  static async find(name: string, system: LocalSystem, unit = name): Promise<Service> {
+    const shown = await system.runWithin(["systemctl", "show", "-p", PROPERTIES, unit], LOOK_MS);
     return new Service(name, system, shown?.isSuccess === true ? shown.output : "");
   }
 

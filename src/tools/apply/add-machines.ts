@@ -6,6 +6,7 @@ import { Option } from "commander";
 import { listText } from "../../base/text/figures.ts";
 import { namesOfMachine, signCertificate } from "../setup/certificates.ts";
 import { checkHosts } from "../setup/init-cluster.ts";
+import { mixedMachine } from "../setup/install-machine.ts";
 import { ZOOKEEPER_FILES } from "../setup/machine-files.ts";
 import { ToolError } from "../tool-error.ts";
 import { listArgument } from "./apply-options.ts";
@@ -30,12 +31,7 @@ function hasSecondSet(folder: ClusterFolder): boolean {
   );
 }
 
-function withMachine(
-  folder: ClusterFolder,
-  host: string,
-  zone: string,
-  { system }: Site,
-): ClusterFolder {
+function withMachine(folder: ClusterFolder, host: string, zone: string, site: Site): ClusterFolder {
   const model = folder.machinesWith("node")[0]!;
   const directives = {
     "cluster-announce-ip": host,
@@ -50,14 +46,23 @@ function withMachine(
     (text, [name, value]) => withDirective(text, name, value),
     dkvConfOf(folder, model),
   );
-  files.set("dkv.conf", edited);
+  return withFolderOf(folder, host, files.set("dkv.conf", edited), site);
+}
+
+/** Returns the folder with a new machine's files. A node.key among them is replaced by a new one. Throws ToolError. */
+export function withFolderOf(
+  folder: ClusterFolder,
+  host: string,
+  files: Map<string, Buffer | string>,
+  { system }: Site,
+): ClusterFolder {
   if (files.has("node.key")) {
     const [certificate, key] = [folder.files.get("ca.pem"), folder.files.get("ca.key")];
     if (certificate === undefined || key === undefined)
       throw new ToolError(
         `${folder.path} lacks ca.pem or ca.key, so ${host} can get no certificate`,
         {
-          hint: `Put them back. With your own CA, copy ${model.path} for ${host} without ZooKeeper's files, and edit it first.`,
+          hint: `Put them back. With your own CA, copy a like machine's folder for ${host} without ZooKeeper's files, and edit it first.`,
         },
       );
     const signed = signCertificate(
@@ -81,6 +86,7 @@ function target(
     .some(({ settings }) => settings.get("availability-zone"));
   let folder = stored;
   for (const [at, host] of hosts.entries()) {
+    if (stored.machine(host)?.service("gateway")) throw mixedMachine(host);
     if (stored.machine(host) !== undefined) continue;
     if (hasZones && zones === undefined)
       throw new ToolError("the cluster's machines have zones", {

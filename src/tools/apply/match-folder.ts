@@ -8,7 +8,12 @@ import { storeRecord } from "./folder/folder-store.ts";
 import type { MachineService } from "./folder/services.ts";
 import { requireProgram, sessionOf } from "./machine-steps.ts";
 import type { ApplyProcedure, ProcedureContext, ProcedurePlan, Step } from "./procedure.ts";
-import { requireOwnMachine, requireSameSecrets, requireSecondSecrets } from "./refusals.ts";
+import {
+  requireGatewayVersion,
+  requireOwnMachine,
+  requireSameSecrets,
+  requireSecondSecrets,
+} from "./refusals.ts";
 import { observeAll, prepareSteps, rollSteps } from "./rolling.ts";
 import { checkCluster } from "./waiting.ts";
 
@@ -68,7 +73,9 @@ function firstSetUp(context: ProcedureContext): ProcedurePlan {
     ({ host, services }) => `then ${host}: start ${listText(services.map(({ unit }) => unit))}`,
   );
   return {
-    notes: [`This begins a new, empty cluster on ${listText(machines.map(({ host }) => host))}.`],
+    notes: [
+      `This begins a new, empty cluster on ${listText(context.folder.machinesWith("node").map(({ host }) => host))}.`,
+    ],
     steps: [
       ...machines.flatMap((each) => prepareSteps(context, each)),
       { ...beginStep(context), details: starts },
@@ -104,6 +111,7 @@ export async function planChanges(context: ProcedureContext): Promise<ProcedureP
 /** Throws ToolError if a machine is not the folder's, or would have no program. */
 export function requireMachines(context: ProcedureContext): void {
   requireSecondSecrets(context);
+  requireGatewayVersion(context);
   for (const machine of context.folder.machines) {
     const state = context.states.get(machine.host)!;
     requireOwnMachine(machine, state);

@@ -85,6 +85,8 @@ export interface Procedure<Flags extends RunFlags = RunFlags> {
   target?(stored: ClusterFolder, flags: Flags, site: Site): ClusterFolder;
   /** Returns true if the procedure can do without this machine. Default: it needs all. */
   canLack?(host: string, flags: Flags): boolean;
+  /** Default: a gateway's host that does not answer is left out, and the run fails at its end. */
+  readonly needsGateways?: true;
   /** Changes nothing. Throws ToolError to refuse. */
   plan(context: ProcedureContext<Flags>): Promise<ProcedurePlan>;
 }
@@ -106,6 +108,8 @@ export interface ApplyFlags extends RunFlags {
   readonly sourceCredentials?: string;
   readonly undoFlush?: boolean;
   readonly restart?: readonly string[];
+  readonly gateways?: readonly string[];
+  readonly dropGateways?: readonly string[];
 }
 
 export interface ApplyProcedure extends Procedure<ApplyFlags> {

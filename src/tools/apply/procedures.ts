@@ -1,5 +1,6 @@
 /** The procedures of `cluster apply`. Each needs a scenario in test/tools/apply. */
 import { ADD_MACHINES } from "./add-machines.ts";
+import { ADD_GATEWAYS, DROP_GATEWAYS } from "./gateways.ts";
 import { MATCH_FOLDER } from "./match-folder.ts";
 import type { ApplyProcedure } from "./procedure.ts";
 import { REBUILD_CLUSTER } from "./rescue/rebuild-cluster.ts";
@@ -17,4 +18,6 @@ export const PROCEDURES: readonly ApplyProcedure[] = [
   RESTORE_BACKUP,
   UNDO_FLUSH,
   RESTART_SERVICES,
+  ADD_GATEWAYS,
+  DROP_GATEWAYS,
 ];

@@ -1,10 +1,13 @@
 /** The differences between a machine and its folder that no restart may bring about. */
 import { decodeText } from "../../base/disk/text-file.ts";
-import { PLACES } from "../setup/machine-files.ts";
+import { mixedMachine } from "../setup/install-machine.ts";
+import { GATEWAY_FILE, PLACES } from "../setup/machine-files.ts";
 import { ToolError } from "../tool-error.ts";
 import { MachineFolder } from "./folder/cluster-folder.ts";
 import type { MachineState } from "./machine/machine-session.ts";
 import type { ProcedureContext } from "./procedure.ts";
+
+const GATEWAYS_SINCE = "0.13.0";
 
 type Reading = (machine: MachineFolder) => string | undefined;
 
@@ -52,7 +55,9 @@ export function requireOwnMachine(machine: MachineFolder, state: MachineState): 
         hint: "Stop that server, and move the directory away.",
       });
   }
-  if (!state.files.has("dkv.conf")) return;
+  const isGateway = machine.service("gateway") !== undefined;
+  if (state.files.has(isGateway ? "dkv.conf" : GATEWAY_FILE)) throw mixedMachine(host);
+  if (!state.files.has(isGateway ? GATEWAY_FILE : "dkv.conf")) return;
   const installed = installedFolder(machine, state);
   // Without data, and with its directory unchanged, the node has joined no cluster.
   const isUnused =
@@ -66,10 +71,25 @@ export function requireOwnMachine(machine: MachineFolder, state: MachineState): 
     });
   }
   const isOther = (name: string) => directive(name)(installed) !== directive(name)(machine);
-  if (!isUnused && ["cluster-secret", "zookeeper-auth", "requirepass"].every(isOther))
+  if (
+    (isGateway || !isUnused) &&
+    ["cluster-secret", "zookeeper-auth", "requirepass"].every(isOther)
+  )
     throw new ToolError(`${host} belongs to another cluster: none of its secrets is in ${path}`, {
       hint: "Take that cluster's folder, or check that the name leads to the right machine.",
     });
+}
+
+/** Throws ToolError if the folder has a gateway, and a machine would have a version without gateways. */
+export function requireGatewayVersion({ folder, states, debian }: ProcedureContext): void {
+  const gateways = folder.folders.filter((it) => it.service("gateway")).map(({ host }) => host);
+  for (const [host, state] of gateways.length === 0 ? [] : states) {
+    const version = debian?.version ?? state.version ?? GATEWAYS_SINCE;
+    if (Bun.semver.order(version, GATEWAYS_SINCE) >= 0) continue;
+    throw new ToolError(`with dkv ${version} on ${host}, no gateway can serve`, {
+      hint: `Add --package with ${GATEWAYS_SINCE} or later. To go back, connect the applications to the nodes, and then run: dkv cluster apply --drop-gateways ${gateways.join(",")}`,
+    });
+  }
 }
 
 /** Throws ToolError if the folder has a secret that no running node has. A single machine that differs is mended. */

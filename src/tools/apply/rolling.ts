@@ -5,7 +5,7 @@
  *     2. start the services that are down: that takes nothing from the cluster, and may be the fix for a failing check
  *     3. send SIGHUP where that is enough
  *     4. restart the others one at a time, each between `check --without` and `check --wait`:
- *        nodes that are in trouble, replicas, primaries, ZooKeeper's followers, its leader
+ *        nodes that are in trouble, replicas, primaries, ZooKeeper's followers, its leader, gateways
  *
  * Nodes come before ZooKeeper, so that a package that cannot run stops the procedure at its first machine.
  */
@@ -59,6 +59,7 @@ const nodeOf = ({ machine, service }: ServiceChange, { nodes }: ClusterState) =>
   service.kind === "node" ? nodes.find(({ address }) => address === machine.address) : undefined;
 
 function rankOf(change: ServiceChange, cluster: ClusterState): number {
+  if (change.service.kind === "gateway") return 6;
   if (change.service.kind === "zookeeper")
     return [undefined, "follower", "leader"].indexOf(change.state.role) + 3;
   const node = nodeOf(change, cluster);
@@ -69,6 +70,8 @@ function rankOf(change: ServiceChange, cluster: ClusterState): number {
 function restartStep(context: ProcedureContext, change: ServiceChange, isPrimary: boolean): Step {
   const { machine, service } = change;
   const restart = startStep(context, machine, service, "restart");
+  if (service.kind === "gateway")
+    return { ...restart, title: `${restart.title}, which disconnects its clients` };
   return {
     title: `${restart.title}${isPrimary ? ", after a handover" : ""}`,
     async run() {
@@ -138,7 +141,8 @@ export async function rollSteps(
   const isChecked = context.flags.check !== false;
   for (const change of restarts) {
     const title = `wait until the cluster can do without ${change.machine.host}`;
-    if (isChecked) steps.push({ title, run: () => waitUntilSpared(context, change) });
+    if (isChecked && change.service.kind !== "gateway")
+      steps.push({ title, run: () => waitUntilSpared(context, change) });
     steps.push(...packageFor(change), ...fileSteps(context, change));
     steps.push(restartStep(context, change, nodeOf(change, cluster!)?.isPrimary === true));
     if (isChecked && change !== restarts.at(-1)) steps.push(waitStep(context, [change]));

@@ -5,6 +5,7 @@ import { EXIT_FAILED, ToolError } from "../tool-error.ts";
 import { checkFolder } from "./folder/check-folder.ts";
 import type { ClusterFolder } from "./folder/cluster-folder.ts";
 import { differingPaths, readFolder, storeRecord } from "./folder/folder-store.ts";
+import { anyGatewayWords, requireNoneLeftOut } from "./gateways.ts";
 import { readPackage } from "./machine/debian-package.ts";
 import { MachineLostError, type MachineSession } from "./machine/machine-session.ts";
 import type {
@@ -105,7 +106,10 @@ async function carryOut<Flags extends RunFlags>(
   }
   if (readFolder(storedFolder.path).record.unfinished?.isOnlyChecking === true)
     storeRecord(storedFolder.path, { unfinished: undefined });
-  if (!isEmpty) for (const line of ["Done.", ...(plan.lastWords ?? [])]) site.say(line);
+  const now = readFolder(storedFolder.path);
+  const lines = new Set(["Done.", ...(plan.lastWords ?? []), ...anyGatewayWords(now)]);
+  if (!isEmpty) for (const line of lines) site.say(line);
+  requireNoneLeftOut(now, context.folder);
 }
 
 /** Throws ToolError. */
@@ -118,19 +122,22 @@ export async function runProcedure<Flags extends RunFlags>(
   const storedFolder = readFolder(path);
   await checkFolder(storedFolder, site);
   requireNoRescue(procedure, storedFolder);
-  const folder = procedure.target?.(storedFolder, flags, site) ?? storedFolder;
+  let folder = procedure.target?.(storedFolder, flags, site) ?? storedFolder;
   if (folder !== storedFolder) await checkFolder(folder, site);
   const debian = flags.package === undefined ? undefined : readPackage(flags.package, site.system);
   const sessions = new Map<string, MachineSession>();
   const cluster = site.openCluster(folder);
   try {
     // One after the other: ssh may ask something, and of two operators one gets all locks.
-    for (const { host } of folder.machines) {
+    for (const machine of folder.machines) {
+      const { host } = machine;
       try {
         sessions.set(host, await site.openSession(host));
       } catch (error) {
-        if (!(error instanceof MachineLostError && procedure.canLack?.(host, flags) === true))
-          throw error;
+        if (!(error instanceof MachineLostError)) throw error;
+        if (machine.service("gateway") && !procedure.needsGateways)
+          folder = folder.leavingOut(host);
+        else if (procedure.canLack?.(host, flags) !== true) throw error;
         site.say(error.message);
       }
     }

@@ -33,7 +33,7 @@ export async function updateMachine(
     });
   await checkMachineFolder(machine, site);
   const { host } = machine.endpoint;
-  if (flags.addressCheck && !(await system.isOwnHost(host)))
+  if (flags.addressCheck && !machine.service("gateway") && !(await system.isOwnHost(host)))
     throw new ToolError(`the folder is for ${host}, which does not lead to this machine`, {
       hint: "Take this machine's folder, or correct DNS. Behind NAT, add --no-address-check.",
     });

@@ -107,7 +107,7 @@ export async function waitUntilSpared(
   context: ProcedureContext,
   placed: PlacedService,
 ): Promise<void> {
-  if (context.flags.check === false) return;
+  if (context.flags.check === false || placed.service.kind === "gateway") return;
   const { machine, service } = placed;
   await waitUntil(context, `a cluster that continues without ${machine.host}`, async () => {
     if ((await observeService(context, placed)).activity !== "running") return [];

@@ -14,6 +14,7 @@ import {
   namesIn,
   signCertificate,
 } from "../setup/certificates.ts";
+import { ANY_GATEWAY } from "../setup/machine-files.ts";
 import { ToolError } from "../tool-error.ts";
 import type { InForce } from "./in-force.ts";
 import type { RotateContext, Rotation } from "./rotation.ts";
@@ -47,8 +48,8 @@ function authorityOf(folder: ClusterFolder, keyFile: string): X509Certificate {
   });
 }
 
-const certifiedMachines = ({ machines }: ClusterFolder) =>
-  machines.filter(({ files }) => files.has("node.pem"));
+const certifiedMachines = ({ folders }: ClusterFolder) =>
+  folders.filter(({ files }) => files.has("node.pem"));
 
 const leafOf = (folder: ClusterFolder, host: string) =>
   parsed(folder, `${host}/node.pem`, certificatesOf)[0]!;
@@ -149,10 +150,14 @@ export const CA: Rotation = {
   rounds: [
     {
       title: "machines trust the old CA and a new one",
-      edit({ folder, site }) {
+      edit(context) {
+        const { folder, site } = context;
         const { certificate, key } = makeAuthority(site.system);
         const both = (text: string) => `${text.trimEnd()}\n${certificate}`;
-        return [["ca.key.also", key], ...bundles(folder, both)];
+        const edits = [["ca.key.also", key] as const, ...bundles(folder, both)];
+        // Its hosts get files only in the pause, and must be trusted after the last round.
+        const early = renewed({ ...context, folder: folder.with(edits) }, "ca.key.also");
+        return [...edits, ...[...early].filter(([path]) => path.startsWith(`${ANY_GATEWAY}/`))];
       },
     },
     {

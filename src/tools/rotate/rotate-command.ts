@@ -23,7 +23,7 @@ interface GivenFlags extends RotateFlags {
 
 function requireFitting(rotation: Rotation, { finish, name, passwordFile }: GivenFlags): void {
   const misfits = [
-    finish === true && rotation.pause === undefined && "--finish is for password and ca",
+    finish === true && rotation.pause === undefined && "--finish is for password, secret and ca",
     name !== undefined && rotation !== CERTIFICATES && "--name is for certificates",
     passwordFile !== undefined && rotation !== PASSWORD && "--password-file is for password",
   ];

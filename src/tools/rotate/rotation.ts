@@ -15,6 +15,7 @@ import { shellWord } from "../../base/text/typed-words.ts";
 import type { ClusterFolder, FolderEdits, MachineFolder } from "../apply/folder/cluster-folder.ts";
 import { differingPaths, storeFolder } from "../apply/folder/folder-store.ts";
 import { directiveOf, wordsOfLines } from "../apply/folder/settings-text.ts";
+import { anyGatewayWords } from "../apply/gateways.ts";
 import { compareMachine } from "../apply/machine-change.ts";
 import { requireMachines } from "../apply/match-folder.ts";
 import type {
@@ -53,7 +54,12 @@ export interface Rotation {
   readonly name: string;
   readonly rounds: readonly Round[];
   /** Clients have to change after this round, which counts from 1. `words` tells how. */
-  readonly pause?: { readonly round: number; words(folder: ClusterFolder): string[] };
+  readonly pause?: {
+    readonly round: number;
+    words(folder: ClusterFolder): string[];
+    /** Default: always. */
+    isNeeded?(folder: ClusterFolder): boolean;
+  };
   /** Findings that the rotation mends, so they stop no step. */
   readonly mends?: readonly string[];
   /** Undefined if nodes keep nothing of it in memory. */
@@ -158,7 +164,11 @@ function storeStep(title: string, folder: ClusterFolder): Step {
 }
 
 function pauseWords({ name, pause }: Rotation, folder: ClusterFolder): string[] {
-  return [...pause!.words(folder), `Then run: ${commandFor(`rotate ${name}`, folder)} --finish`];
+  return [
+    ...pause!.words(folder),
+    ...anyGatewayWords(folder),
+    `Then run: ${commandFor(`rotate ${name}`, folder)} --finish`,
+  ];
 }
 
 /** Returns the steps from the folder's round up to the pause or the end. */
@@ -168,7 +178,11 @@ function planRounds(rotation: Rotation, context: RotateContext): Omit<ProcedureP
   const begun = folder.record.rotation;
   const steps = begun === undefined ? [] : roundSteps(rotation, context, folder);
   const first = (begun?.round ?? 0) + 1;
-  const isPausing = pause !== undefined && first <= pause.round + 1 && begun?.isWaiting !== true;
+  const isPausing =
+    pause !== undefined &&
+    pause.isNeeded?.(folder) !== false &&
+    first <= pause.round + 1 &&
+    begun?.isWaiting !== true;
   for (let round = first; round <= (isPausing ? pause.round : rounds.length); round++) {
     const before = folder;
     const edits = rounds[round - 1]!.edit({ ...context, folder });
@@ -217,5 +231,9 @@ async function plan(rotation: Rotation, given: RotateContext): Promise<Procedure
 }
 
 export function procedureOf(rotation: Rotation): Procedure<RotateFlags> {
-  return { name: `rotate ${rotation.name}`, plan: (context) => plan(rotation, context) };
+  return {
+    name: `rotate ${rotation.name}`,
+    needsGateways: true,
+    plan: (context) => plan(rotation, context),
+  };
 }

@@ -7,6 +7,7 @@ import type { ClusterFolder, FolderEdits, MachineFolder } from "../apply/folder/
 import { connectionOf } from "../apply/folder/folder-connection.ts";
 import { withDirective } from "../apply/folder/settings-text.ts";
 import type { Step } from "../apply/procedure.ts";
+import { ANY_GATEWAY } from "../setup/machine-files.ts";
 import { ToolError } from "../tool-error.ts";
 import { type InForce, requireInForce, secretFieldsOf } from "./in-force.ts";
 import type { RotateContext, Rotation } from "./rotation.ts";
@@ -26,7 +27,7 @@ function* changed(
   directives: readonly string[],
   change: Change,
 ): FolderEdits {
-  for (const machine of folder.machines) {
+  for (const machine of folder.folders) {
     const { host, settings, files } = machine;
     const texts = new Map<string, string>();
     const set = (directive: string, near: string, args: string[]) => {
@@ -89,6 +90,11 @@ export const SECRET: Rotation = {
     },
     { title: "nodes refuse the old secret", edit: ({ folder }) => changed(folder, SECRETS, drop) },
   ],
+  pause: {
+    round: 2,
+    isNeeded: (folder) => folder.machine(ANY_GATEWAY) !== undefined,
+    words: () => ["Both secrets work now, and all gateways need the new one."],
+  },
   end: () => ({ edits: [], words: ["The nodes have a new secret. Clients need no change."] }),
 };
 

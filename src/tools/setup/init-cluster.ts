@@ -12,7 +12,16 @@ import { shellWord } from "../../base/text/typed-words.ts";
 import { Config } from "../../config/config.ts";
 import { ToolError } from "../tool-error.ts";
 import { makeAuthority, namesOfMachine, signCertificate } from "./certificates.ts";
-import { dkvConf, PLACES, PORTS, type SetupPlan, secretsConf, zooCfg } from "./machine-files.ts";
+import { gatewayFiles } from "./gateway-files.ts";
+import {
+  ANY_GATEWAY,
+  dkvConf,
+  PLACES,
+  PORTS,
+  type SetupPlan,
+  secretsConf,
+  zooCfg,
+} from "./machine-files.ts";
 
 /** A mistyped address is not a name: the last label is no number, and does not follow three numbers alone. */
 const HOST_NAME = /^(?!(\d+\.){3}[^.]*$)([a-z\d][a-z\d-]*\.)*(?!\d+$)[a-z\d][a-z\d-]*$/i;
@@ -20,6 +29,7 @@ const LOCAL_HOST = /^(localhost|127\.[\d.]+|0\.0\.0\.0|::1?)$|%/;
 
 export function initCluster(plan: SetupPlan, system: LocalSystem): void {
   checkHosts(plan);
+  checkHosts({ hosts: [...plan.hosts, ...(plan.gateways ?? [])] });
   checkDirectives(plan);
   if (system.exists(plan.out))
     throw new ToolError(`${plan.out} exists, and may have the secrets of a running cluster`, {
@@ -28,6 +38,7 @@ export function initCluster(plan: SetupPlan, system: LocalSystem): void {
   system.createDirectory(plan.out, (out) => {
     writeFolders({ ...plan, out }, system);
     if (plan.tls) writeCertificates({ ...plan, out }, system);
+    writeGateways({ ...plan, out }, system);
   });
 }
 
@@ -53,9 +64,9 @@ export function checkHosts({ hosts, zones }: Pick<SetupPlan, "hosts" | "zones">)
     );
 }
 
-function checkDirectives({ hosts, zones, backupTo }: SetupPlan): void {
+function checkDirectives({ hosts, gateways = [], zones, backupTo }: SetupPlan): void {
   const load = (flag: string) => Config.load({ argv: [flag], environment: {} });
-  for (const host of hosts) load(`--cluster-machine=${host}`);
+  for (const host of [...hosts, ...gateways]) load(`--cluster-machine=${host}`);
   for (const zone of zones ?? []) load(`--availability-zone=${zone}`);
   if (backupTo === undefined) return;
   const place = load(`--backup-to=${backupTo}`).get("backup-to");
@@ -99,28 +110,47 @@ function writeCertificates(plan: SetupPlan, system: LocalSystem): void {
   }
 }
 
+function writeGateways({ out, hosts, gateways = [], tls }: SetupPlan, system: LocalSystem): void {
+  const read = (...path: string[]) => system.read(join(out, ...path));
+  const names = system.list(join(out, hosts[0]!));
+  const nodeFiles = new Map(names.map((name) => [name, read(hosts[0]!, name)]));
+  for (const host of gateways) {
+    const files = gatewayFiles(host, nodeFiles);
+    if (tls) {
+      const authority = { certificate: read("ca.pem"), key: read("ca.key") };
+      const { certificate, key } = signCertificate(system, authority, namesOfMachine(host));
+      files.set("node.pem", certificate).set("node.key", key);
+    }
+    system.makeDirectory(join(out, host));
+    for (const [name, content] of files) system.create(join(out, host, name), content);
+  }
+}
+
 /** Returns the ports and the next steps, as text. */
 export function stepsAfterInit(plan: SetupPlan, command: string): string {
-  const { out, hosts, tls, zookeeper } = plan;
+  const { out, hosts, gateways = [], tls, zookeeper } = plan;
   const zookeeperPorts = `; ${PORTS.zookeeper}, ${PORTS.quorum}, ${PORTS.election} (ZooKeeper)`;
   const notes = [
     plan.backupTo === undefined && "There is no backup yet: set backup-to in each dkv.conf.",
     tls &&
       zookeeper !== undefined &&
       "The link to your ZooKeeper has no TLS yet: set zookeeper-tls and its files in each dkv.conf.",
+    gateways.includes(ANY_GATEWAY) &&
+      `${ANY_GATEWAY} is for any number of hosts that apply does not manage. Each needs dkv.deb and a copy.`,
   ].filter(Boolean);
+  const forGateways = `\n  for gateways            ${PORTS.peer}; ZooKeeper's ${zookeeper === undefined ? PORTS.zookeeper : "client port"}`;
   return `Wrote ${out}. Keep it safe: it has the password and the backup's key, and replaces a lost machine.
 
 Open these TCP ports:
   for clients             ${PORTS.client}; ${PORTS.sentinel} (Sentinel)
   for operators           ${PORTS.http} (metrics, probes, console)
-  between the three only  ${PORTS.peer}${zookeeper === undefined ? zookeeperPorts : ""}
+  between the three only  ${PORTS.peer}${zookeeper === undefined ? zookeeperPorts : ""}${gateways.length > 0 ? forGateways : ""}
 
 Then set the machines up, through ssh:
   ${command} cluster apply ${shellWord(out)} --package dkv.deb
   ${command} cluster status --folder ${shellWord(out)}
 
 Without ssh, install dkv.deb on each machine, copy its folder there, and run:
-${hosts.map((host) => `  on ${host}: sudo dkv cluster install ${host}`).join("\n")}
+${[...hosts, ...gateways].map((host) => `  on ${host}: sudo dkv cluster install ${host}`).join("\n")}
 ${notes.map((note) => `\n${note}\n`).join("")}`;
 }

@@ -5,7 +5,7 @@
 import { join } from "node:path";
 import type { LocalSystem } from "../../base/process/local-system.ts";
 import { EXIT_FAILED, ToolError } from "../tool-error.ts";
-import { PLACES, targetOf } from "./machine-files.ts";
+import { GATEWAY_FILE, PLACES, targetOf } from "./machine-files.ts";
 import { endsStart, findingText, type MachineChecker } from "./machine-findings.ts";
 
 interface Installation {
@@ -30,14 +30,17 @@ export async function installMachine(
     throw new ToolError(obstacles.map(findingText).join("\n"), {
       hint: "Nothing was changed. Correct that, and run this command again.",
     });
+  const isGateway = system.exists(join(folder, GATEWAY_FILE));
+  if (system.exists(targetOf(isGateway ? "dkv.conf" : GATEWAY_FILE)))
+    throw mixedMachine("this machine");
   const files = missingFiles(folder, system);
-  refuseOtherData(directory!, targetOf("dkv.conf"), system);
+  if (!isGateway) refuseOtherData(directory!, targetOf("dkv.conf"), system);
   const hasZookeeper = system.exists(join(folder, "zoo.cfg"));
   if (hasZookeeper)
     refuseOtherData(join(PLACES.zookeeperData, "version-2"), targetOf("zoo.cfg"), system);
 
   for (const { target, content } of files) system.create(target, content, "group");
-  const units = hasZookeeper ? ["dkv-zookeeper", "dkv"] : ["dkv"];
+  const units = [...(hasZookeeper ? ["dkv-zookeeper"] : []), isGateway ? "dkv-gateway" : "dkv"];
   // The first machine must not wait for the others.
   const { isSuccess, output } = system.run("systemctl", [
     "enable",
@@ -53,6 +56,13 @@ export async function installMachine(
   return `${files.map(({ target }) => `Wrote ${target}\n`).join("")}Starting ${units.join(" and ")}, now and at each boot. A new cluster serves once all three machines run.
 The log: journalctl ${units.map((unit) => `-u ${unit}`).join(" ")}
 ${findings.map((finding) => `Warning: ${findingText(finding)}\n`).join("")}`;
+}
+
+/** The two would share secrets.conf, the certificate and the port. */
+export function mixedMachine(name: string): ToolError {
+  return new ToolError(`${name} would have both a node and a gateway`, {
+    hint: "Nothing was changed. A gateway belongs on the host of an application.",
+  });
 }
 
 function requirePackage(system: LocalSystem): void {

@@ -24,6 +24,10 @@ export const ZOOKEEPER_FILES: ReadonlyMap<string, string> = new Map([
 /** Returns the path at which a file of a machine's folder is installed. */
 export const targetOf = (name: string) => join(ZOOKEEPER_FILES.get(name) ?? PLACES.settings, name);
 
+export const GATEWAY_FILE = "gateway.conf";
+/** The name of a gateway's folder that is for any host, and that SSH never gets. */
+export const ANY_GATEWAY = "any-gateway";
+
 export const PORTS = {
   client: 6379,
   sentinel: 26_379,
@@ -44,6 +48,8 @@ export interface SetupPlan {
   readonly backupTo?: string;
   /** One for each host. */
   readonly zones?: readonly string[] | undefined;
+  /** The hosts of applications. */
+  readonly gateways?: readonly string[] | undefined;
 }
 
 const withPort = (host: string, port: number) => `${isIPv6(host) ? `[${host}]` : host}:${port}`;
@@ -52,11 +58,11 @@ const withPort = (host: string, port: number) => `${isIPv6(host) ? `[${host}]` :
 const FIRST_LINE = "# Written by dkv cluster init. Keep the line that marks the end.";
 export const LAST_LINE = "# End of the generated settings.";
 
-const framed = (settings: string) => `${FIRST_LINE}\n${settings}${LAST_LINE}\n`;
+export const framed = (settings: string) => `${FIRST_LINE}\n${settings}${LAST_LINE}\n`;
 
 /** Returns true if the text is only the beginning of a file that `cluster init` writes under this name. */
 export function isCutShort(name: string, text: string): boolean {
-  if (/^(dkv\.conf|secrets\.conf|zoo\.cfg)$/.test(name))
+  if (/^((dkv|gateway|secrets)\.conf|zoo\.cfg)$/.test(name))
     return FIRST_LINE.startsWith(text) || (text.includes(FIRST_LINE) && !text.includes(LAST_LINE));
   if (name === "backup.key") return /^[\da-f]{1,63}$/.test(text);
   if (!/^(node\.key|(node|ca|zookeeper|zookeeper-ca)\.pem)$/.test(name)) return false;

@@ -35,7 +35,7 @@ export interface MachineFinding extends Finding {
 
 export interface MachineReport {
   readonly findings: readonly MachineFinding[];
-  /** cluster-announce-ip and dir. Undefined if the settings cannot be read, which is a critical finding. */
+  /** cluster-announce-ip and dir. Undefined for a gateway, and if the settings cannot be read, which is a critical finding. */
   readonly host?: string;
   readonly directory?: string;
 }

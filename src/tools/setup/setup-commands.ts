@@ -7,12 +7,13 @@ import {
   type RescueReply,
   type RescueRequest,
 } from "../apply/machine/machine-rescue.ts";
+import { listArgument } from "../apply/apply-options.ts";
 import type { SiteEnvironment } from "../apply/real-site.ts";
 import { type UpdateFlags, updateMachine } from "../apply/update-machine.ts";
 import { ToolError } from "../tool-error.ts";
 import { initCluster, stepsAfterInit } from "./init-cluster.ts";
 import { installMachine } from "./install-machine.ts";
-import { PLACES, type SetupPlan } from "./machine-files.ts";
+import { ANY_GATEWAY, PLACES, type SetupPlan } from "./machine-files.ts";
 import type { MachineChecker } from "./machine-findings.ts";
 
 export interface SetupEnvironment extends SiteEnvironment, MachineChecker {
@@ -58,6 +59,11 @@ function addInit(cluster: Command, environment: SetupEnvironment): void {
     .option("--backup-to <place>", `s3://bucket/prefix, or a shared folder below ${PLACES.backups}`)
     .option("--zones <names>", "the zone of each host, with commas", (text) =>
       text.split(",").map((zone) => zone.trim()),
+    )
+    .option(
+      "--gateways <hosts>",
+      `hosts of applications that get a gateway, with commas; ${ANY_GATEWAY} is for all without ssh`,
+      listArgument,
     )
     .addHelpText(
       "after",

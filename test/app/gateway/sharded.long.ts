@@ -1,5 +1,6 @@
 /** A gateway before two replica sets of one node each, with TLS between all of them. */
 import { afterAll, beforeAll, expect, test } from "bun:test";
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { peerTlsFlags, removeCertificates } from "../../support/certificates.ts";
 import { DkvCluster, type GatewayProcess, until } from "../../support/dkv-cluster.ts";
@@ -76,7 +77,26 @@ test("a client with TLS gets the messages of nodes and of its own gateway", asyn
   subscriber.close();
 });
 
-test("a gateway without the nodes' password does not start", async () => {
+test("a gateway takes a new secret at SIGHUP, and does not start without the nodes' password", async () => {
+  const file = `${gateway.directory}.secret`;
+  writeFileSync(file, "of the tests' nodes");
+  const renewed = await cluster.addGateway([
+    ...tlsFlags,
+    "--cluster-secret",
+    "",
+    "--cluster-secret-file",
+    file,
+  ]);
+  writeFileSync(file, "another secret");
+  process.kill(
+    Number(/process_id:(\d+)/.exec(`${await renewed.ask("INFO", "server")}`)![1]),
+    "SIGHUP",
+  );
+  for (const each of cluster.nodes) await each.kill();
+  for (const each of cluster.nodes) each.launch(["--cluster-secret", "another secret"]);
+  await until("it has links", async () => (await renewed.ask("DBSIZE")) === 2 * KEYS.length);
+  await renewed.stop();
+
   const open = cluster.prepareGateway(tlsFlags);
   for (const each of cluster.nodes) await each.kill();
   for (const each of cluster.nodes) each.launch(["--requirepass", "word"]);

@@ -16,6 +16,7 @@ import { writePackage } from "./packages.ts";
 
 export const HOSTS = ["db1", "db2", "db3"];
 export const LATER_HOSTS = ["db4", "db5", "db6"];
+export const APP_HOSTS = ["app1", "app2"];
 export const OLD = "0.11.0";
 export const NEW = "0.13.0";
 const WAIT_MS = 30_000;
@@ -48,7 +49,7 @@ export interface Outcome {
 
 export class Bench {
   readonly path = join(fs.mkdtempSync(scratchPath("bench-")), "dkv-cluster");
-  world: World = emptyWorld([...HOSTS, ...LATER_HOSTS]);
+  world: World = emptyWorld([...HOSTS, ...LATER_HOSTS, ...APP_HOSTS]);
   programs: readonly ModelProgram[] = [];
   /** To the question before a plan runs. */
   answer = true;

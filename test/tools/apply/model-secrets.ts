@@ -64,7 +64,8 @@ export function refusalsOf(world: World, { password, ca }: ModelSecrets["clients
 export function noteRefusals(world: World): void {
   if (world.secrets === undefined) return;
   const nodes = processes(world, "node");
-  const all = [...nodes, ...processes(world, "zookeeper")];
+  const gateways = processes(world, "gateway");
+  const all = [...nodes, ...gateways, ...processes(world, "zookeeper")];
   const found = refusalsOf(world, world.secrets.clients);
   for (const one of all)
     for (const other of all)
@@ -73,7 +74,7 @@ export function noteRefusals(world: World): void {
   for (const one of nodes) {
     if (!opensBackup(world, world.machines[one.host]!.files))
       found.push(`${one.host} cannot open the backup`);
-    for (const other of nodes)
+    for (const other of [...nodes, ...gateways])
       if (!acceptedBy(one, "cluster-secret").includes(acceptedBy(other, "cluster-secret")[0]!))
         found.push(`${one.host} refuses the secret of ${other.host}`);
   }

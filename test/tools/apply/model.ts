@@ -248,13 +248,18 @@ export function tick(world: World): void {
   const ensemble = tickEnsemble(world);
   const isOwn = Object.values(world.machines).some(({ files }) => "zoo.cfg" in files);
   if (ensemble !== undefined || !isOwn) tickNodes(world, ensemble ?? SHARED_ENSEMBLE);
+  for (const gateway of processes(world, "gateway")) {
+    const addressOf = (each: Process) => loadedBy(each).settings.get("zookeeper");
+    const isFound = processes(world, "node").some((node) => addressOf(node) === addressOf(gateway));
+    if (isFound && isServing(world)) gateway.service.activity = "running";
+  }
 }
 
 export function stopService(world: World, machine: ModelMachine, described: MachineService): void {
   const { host } = machine;
   const service = serviceOn(machine, described);
-  if (service.activity === "running") {
-    world.stops.push(`${host} ${described.unit}`);
+  if (service.activity === "running") world.stops.push(`${host} ${described.unit}`);
+  if (service.activity === "running" && service.kind !== "gateway") {
     const others = processes(world, service.kind).filter(
       (each) => each.host !== host && isCurrent(each),
     );

@@ -4,6 +4,7 @@ import type { ApplyFlags, Procedure, RunFlags } from "../../../src/tools/apply/p
 import type { RotateFlags } from "../../../src/tools/rotate/rotation.ts";
 import { ROTATION_SCENARIOS } from "../rotate/scenarios.ts";
 import { Bench, HOSTS, LATER_HOSTS, NEW, OLD, packageOf } from "./bench.ts";
+import { GATEWAY_SCENARIOS } from "./gateway-scenarios.ts";
 import { emptyMachine, members } from "./model.ts";
 
 export type ScenarioFlags = Partial<ApplyFlags & RotateFlags>;
@@ -82,5 +83,6 @@ export const SCENARIOS: readonly Scenario[] = [
     verify: ({ world }, round) =>
       expect([world.mode, members(world).length, world.stops]).toEqual(["sharded", 5 + round, []]),
   },
+  ...GATEWAY_SCENARIOS,
   ...ROTATION_SCENARIOS,
 ];

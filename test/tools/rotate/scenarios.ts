@@ -131,7 +131,7 @@ export const ROTATION_SCENARIOS: readonly Scenario[] = [
   },
   {
     name: "a new secret",
-    prepare: servingWithClients,
+    prepare: () => servingWithClients({ gateways: ["app1"] }),
     ...rotating("secret", "secrets.conf", expectEnded),
   },
   {

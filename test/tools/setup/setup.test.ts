@@ -185,6 +185,25 @@ describe("cluster install", () => {
     expect(machine.started).toEqual(["enable --now --no-block dkv-zookeeper dkv"]);
   });
 
+  test("checks and starts a gateway on any host, without Java or the backup's key", async () => {
+    const tls = HAS_OPENSSL ? ["--tls"] : [];
+    await init(...HOSTS, ...tls, "--backup-to", "s3://bucket/dkv", "--gateways", "any-gateway");
+    machine.failing = ZOOKEEPER;
+    machine.listeners.set(6379, ["redis-server"]).set(16_379, ["other"]);
+    expect(await install("any-gateway")).toEqual(
+      ending(2, "redis-server (process 77) has port 6379"),
+    );
+    machine.listeners.delete(6379);
+    expect(await install("any-gateway")).toEqual({
+      status: 0,
+      text: expect.not.stringContaining("Warning"),
+    });
+    expect(machine.started).toEqual(["enable --now --no-block dkv-gateway"]);
+    expect(JSON.stringify(filesOf(machine.pathOf("/etc/dkv")))).not.toContain("backup");
+    expect((await cluster(machine, "check", "--local")).status).toBe(0);
+    expect(await init(...HOSTS, "--gateways", HOSTS[0]!)).toEqual(ending(2, "named twice"));
+  });
+
   test("accepts a named file that the machine has, an empty added one, and paths in comments", async () => {
     await init(...HOSTS);
     machine.put("/etc/dkv/aws");

@@ -3,13 +3,20 @@ import { join } from "node:path";
 import { StartupError } from "../../../base/errors.ts";
 import { lookUp } from "../../../config/catalogue.ts";
 import { Config } from "../../../config/config.ts";
-import { isCutShort, ZOOKEEPER_FILES } from "../../setup/machine-files.ts";
+import { mixedMachine } from "../../setup/install-machine.ts";
+import {
+  ANY_GATEWAY,
+  GATEWAY_FILE,
+  isCutShort,
+  ZOOKEEPER_FILES,
+} from "../../setup/machine-files.ts";
 import { ToolError } from "../../tool-error.ts";
 import type { Site } from "../procedure.ts";
 import type { ClusterFolder, MachineFolder } from "./cluster-folder.ts";
 
 /** Nodes that differ in one of these cannot work together. */
 const SHARED = ["cluster-secret", "cluster-slot-hash"];
+const SHARED_BY_GATEWAYS = ["cluster-secret", "requirepass", "zookeeper-auth"];
 const hint = "No machine was changed. Correct that, and run this command again.";
 
 function refuse(problem: string): never {
@@ -36,6 +43,9 @@ export async function checkMachineFolder(
   site: Pick<Site, "checkZooCfg">,
 ): Promise<void> {
   const { path, files, services } = machine;
+  if (files.has(GATEWAY_FILE) && services.length > 1) throw mixedMachine(path);
+  if (machine.host === ANY_GATEWAY && !files.has(GATEWAY_FILE))
+    refuse(`${path} has no ${GATEWAY_FILE}`);
   for (const [name, content] of files) {
     if (isCutShort(name, `${content}`))
       refuse(
@@ -69,7 +79,7 @@ function checkDistinct(machines: readonly MachineFolder[]): void {
 
 /** Throws ToolError. */
 export async function checkFolder(folder: ClusterFolder, site: Site): Promise<void> {
-  for (const machine of folder.machines) await checkMachineFolder(machine, site);
+  for (const machine of folder.folders) await checkMachineFolder(machine, site);
   checkDistinct(folder.machines);
   const [first, ...others] = folder.machinesWith("node");
   if (first === undefined) refuse(`no machine in ${folder.path} has a dkv.conf`);
@@ -78,5 +88,10 @@ export async function checkFolder(folder: ClusterFolder, site: Site): Promise<vo
     if (other === undefined) continue;
     const places = [first, other].map((it) => it.settings.lineOf(directive)?.place ?? it.path);
     refuse(`${places.join(", ")}: the machines differ in ${directive}`);
+  }
+  for (const { path, settings } of folder.folders.filter((it) => it.service("gateway"))) {
+    const other = SHARED_BY_GATEWAYS.find((it) => settings.get(it) !== first.settings.get(it));
+    if (other === undefined) continue;
+    refuse(`${settings.lineOf(other)?.place ?? path}: ${first.path} has another ${other}`);
   }
 }

@@ -10,7 +10,7 @@ import { z } from "zod";
 import { decodeText } from "../../../base/disk/text-file.ts";
 import { addressOf } from "../../../base/text/typed-words.ts";
 import { readProperties } from "../../setup/java-properties.ts";
-import { PLACES, PORTS } from "../../setup/machine-files.ts";
+import { ANY_GATEWAY, GATEWAY_FILE, PLACES, PORTS } from "../../setup/machine-files.ts";
 import { ToolError } from "../../tool-error.ts";
 import { RESCUE_FIELDS } from "./rescue-record.ts";
 import { type MachineService, SERVICES } from "./services.ts";
@@ -42,7 +42,7 @@ export class MachineFolder {
   readonly host: string;
   readonly path: string;
   readonly files: FileSet;
-  /** Those of dkv.conf and its includes. */
+  /** Those of dkv.conf or gateway.conf, and its includes. */
   readonly settings: FolderSettings;
   /** In the order of their start. */
   readonly services: readonly MachineService[];
@@ -51,7 +51,11 @@ export class MachineFolder {
     this.host = host;
     this.path = path;
     this.files = files;
-    this.settings = new FolderSettings(path, files, "dkv.conf");
+    this.settings = new FolderSettings(
+      path,
+      files,
+      files.has(GATEWAY_FILE) ? GATEWAY_FILE : "dkv.conf",
+    );
     const directories: Partial<Record<MachineService["kind"], string>> = {
       node: resolve(PLACES.home, this.settings.get("dir") ?? PLACES.data),
       zookeeper: this.zookeeperSetting("dataDir") ?? PLACES.zookeeperData,
@@ -95,21 +99,26 @@ export class MachineFolder {
 export class ClusterFolder {
   readonly path: string;
   readonly files: FileSet;
-  /** In the order of their names. */
+  /** In the order of their names. An edit of settings goes to all of these. */
+  readonly folders: readonly MachineFolder[];
+  /** Those that a procedure works on. */
   readonly machines: readonly MachineFolder[];
   readonly record: FolderRecord;
+  readonly #leftOut: readonly string[];
 
   /** Throws ToolError. */
-  constructor(path: string, files: FileSet) {
+  constructor(path: string, files: FileSet, leftOut: readonly string[] = [ANY_GATEWAY]) {
     this.path = path;
     this.files = files;
+    this.#leftOut = leftOut;
     const inFolders = [...files].filter(([name]) => name.includes("/"));
-    this.machines = [...Map.groupBy(inFolders, ([name]) => name.split("/")[0]!)]
+    this.folders = [...Map.groupBy(inFolders, ([name]) => name.split("/")[0]!)]
       .map(([host, own]) => {
         const named = own.map(([name, content]) => [name.slice(host.length + 1), content] as const);
         return new MachineFolder(host, join(path, host), new Map(named));
       })
       .sort((a, b) => a.host.localeCompare(b.host, "en", { numeric: true }));
+    this.machines = this.folders.filter(({ host }) => !leftOut.includes(host));
     this.record = this.#readRecord();
   }
 
@@ -125,7 +134,7 @@ export class ClusterFolder {
   }
 
   machine(host: string): MachineFolder | undefined {
-    return this.machines.find((each) => each.host === host);
+    return this.folders.find((each) => each.host === host);
   }
 
   /** The machines that have a service of this kind. */
@@ -133,9 +142,9 @@ export class ClusterFolder {
     return this.machines.filter((each) => each.service(kind) !== undefined);
   }
 
-  /** The machines' own certificates. */
+  /** The nodes' own certificates. */
   get certificates(): Buffer[] {
-    return this.machines.flatMap(({ files }) => files.get("node.pem") ?? []);
+    return this.machinesWith("node").flatMap(({ files }) => files.get("node.pem") ?? []);
   }
 
   text(path: string): string | undefined {
@@ -150,7 +159,12 @@ export class ClusterFolder {
       if (content === undefined) files.delete(path);
       else files.set(path, Buffer.from(content));
     }
-    return new ClusterFolder(this.path, files);
+    return new ClusterFolder(this.path, files, this.#leftOut);
+  }
+
+  /** Returns a copy whose `machines` lack this one. Its files stay. */
+  leavingOut(host: string): ClusterFolder {
+    return new ClusterFolder(this.path, this.files, [...this.#leftOut, host]);
   }
 
   withRecord(fields: FolderRecord): ClusterFolder {

@@ -1,8 +1,8 @@
 /** The services that a machine can run. The files in a machine's folder say which of them it has. */
-import { PLACES, ZOOKEEPER_FILES } from "../../setup/machine-files.ts";
+import { GATEWAY_FILE, PLACES, ZOOKEEPER_FILES } from "../../setup/machine-files.ts";
 
 export interface MachineService {
-  readonly kind: "zookeeper" | "node";
+  readonly kind: "zookeeper" | "node" | "gateway";
   /** Its name in systemd. */
   readonly unit: string;
   readonly user: string;
@@ -37,6 +37,15 @@ export const SERVICES: readonly MachineService[] = [
     settingsFile: "dkv.conf",
     dataDirectory: PLACES.data,
     programFiles: [PROGRAM, `${UNITS}/dkv.service`],
+    reads: (name) => !ZOOKEEPER_FILES.has(name),
+  },
+  {
+    kind: "gateway",
+    unit: "dkv-gateway",
+    user: "dkv",
+    settingsFile: GATEWAY_FILE,
+    dataDirectory: undefined,
+    programFiles: [PROGRAM, `${UNITS}/dkv-gateway.service`],
     reads: (name) => !ZOOKEEPER_FILES.has(name),
   },
 ];

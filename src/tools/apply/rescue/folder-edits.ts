@@ -36,6 +36,10 @@ export function replacementsOf(words: readonly string[] = []): Replacement[] {
 /** Throws ToolError if the folder has no such machine. */
 export function requireMachine(folder: ClusterFolder, host: string): MachineFolder {
   const machine = folder.machine(host);
+  if (machine?.service("gateway") !== undefined)
+    throw new ToolError(`${host} is a gateway, which has no data`, {
+      hint: "Plain dkv cluster apply sets it up again. For another name: --drop-gateways, then --gateways.",
+    });
   if (machine !== undefined) return machine;
   throw new ToolError(`${folder.path} has no machine ${host}`, {
     hint: `Its machines are ${listText(folder.machines.map((each) => each.host))}.`,
@@ -49,7 +53,7 @@ function withSetting(
   edit: (value: string, machine: MachineFolder) => string,
 ): ClusterFolder {
   return folder.with(
-    folder.machines.flatMap((machine) => {
+    folder.folders.flatMap((machine) => {
       const line = machine.settings.lineOf(directive);
       const value = line && edit(line.args[0]!, machine);
       if (line === undefined || value === line.args[0]) return [];

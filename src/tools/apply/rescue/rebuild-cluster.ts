@@ -270,7 +270,7 @@ async function plan(given: Context): Promise<ProcedurePlan> {
   const unfinished = { ...begun, cleared: lost.map(({ host }) => host) };
   return {
     notes: [
-      `This rebuilds the cluster from ${hostsText(kept)}.${lost.length > 0 ? ` ${hostsText(lost)} will join without data, and the lost machines must stay off.` : ""}`,
+      `This rebuilds the cluster from ${hostsText(kept)}.${lostNodes.length > 0 ? ` ${hostsText(lostNodes.map(({ machine }) => machine))} will join without data, and the lost machines must stay off.` : ""}`,
       ...(await lossNotes(context, survivors)),
       ...stale,
     ],

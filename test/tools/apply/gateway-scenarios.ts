@@ -1,0 +1,44 @@
+/** The cases of procedures.test.ts that have gateways. */
+import { expect } from "bun:test";
+import { readFolder } from "../../../src/tools/apply/folder/folder-store.ts";
+import { APP_HOSTS, Bench, NEW, packageOf } from "./bench.ts";
+import type { Scenario } from "./scenarios.ts";
+
+const gatewayOn = ({ world }: Bench, host: string) => world.machines[host]!.services["dkv-gateway"];
+const serving = () => Bench.serving(NEW, { gateways: APP_HOSTS });
+
+export const GATEWAY_SCENARIOS: readonly Scenario[] = [
+  {
+    name: "a new gateway",
+    prepare: () => Bench.serving(NEW, { tls: true }),
+    occasion: (_, round) => ({ gateways: [`app${round}`], package: packageOf(NEW) }),
+    verify({ world }, round) {
+      const { files, canWriteBackup } = world.machines[`app${round}`]!;
+      const names = ["ca.pem", "gateway.conf", "node.key", "node.pem", "secrets.conf"];
+      expect([Object.keys(files).sort(), canWriteBackup, world.stops]).toEqual([names, false, []]);
+      expect(files["node.key"]).not.toBe(world.machines["db1"]!.files["node.key"]);
+    },
+  },
+  {
+    name: "an upgrade with gateways",
+    prepare: serving,
+    occasion: (_, round) => ({ package: packageOf(`0.13.${round}`) }),
+    verify: ({ world }) =>
+      expect(world.stops.slice(-2)).toEqual(["app1 dkv-gateway", "app2 dkv-gateway"]),
+  },
+  {
+    name: "the end of a gateway, and of one whose host is gone",
+    prepare: serving,
+    occasion({ world }, round) {
+      world.machines["app2"]!.answers = round === 1;
+      return { dropGateways: [`app${round}`] };
+    },
+    verify(bench, round) {
+      const hosts = readFolder(bench.path)
+        .machinesWith("gateway")
+        .map(({ host }) => host);
+      expect([hosts, bench.world.machines["app1"]!.files]).toEqual([APP_HOSTS.slice(round), {}]);
+      expect(gatewayOn(bench, "app1")).toMatchObject({ activity: "stopped", isEnabled: false });
+    },
+  },
+];

@@ -1,0 +1,69 @@
+import { afterAll, expect, test } from "bun:test";
+import { readFolder } from "../../../src/tools/apply/folder/folder-store.ts";
+import { rotate, rotation, servingWithClients } from "../rotate/scenarios.ts";
+import { Bench, NEW, OLD, packageOf, removeBenches } from "./bench.ts";
+
+afterAll(removeBenches);
+
+test("a gateway gets the nodes' users and renamed commands, and nothing of the backup", async () => {
+  const bench = await Bench.serving();
+  const lines = 'user ann on ">a b" +@read\nrename-command FLUSHALL ""\nbackup-s3-region here\n';
+  bench.edit("db1/dkv.conf", (text) => `${text}${lines}`);
+  const { exitCode, text } = await bench.apply({ gateways: ["any-gateway"] });
+  expect([exitCode, text]).toEqual([0, expect.stringContaining("install --update any-gateway")]);
+  const { files } = readFolder(bench.path).machine("any-gateway")!;
+  expect(`${files.get("secrets.conf")}`).toContain('user ann on ">a b" +@read\n');
+  expect(`${files.get("gateway.conf")}`).toContain('rename-command FLUSHALL ""\n');
+  expect([...files].join()).not.toMatch(/backup|sentinel|cluster-machine/);
+});
+
+test("every rotation reaches the gateways, and lets the hosts of any-gateway follow in its pause", async () => {
+  const bench = await servingWithClients({ tls: true, gateways: ["app1", "app2", "any-gateway"] });
+  const { world } = bench;
+  const filesOf = (host: string) =>
+    Object.fromEntries(
+      [...readFolder(bench.path).machine(host)!.files].map(([name, text]) => [name, `${text}`]),
+    );
+  expect((await bench.apply({ dropGateways: ["app2"] })).exitCode).toBe(0);
+  const copy = Object.assign(
+    world.machines["app2"]!.services["dkv-gateway"]!,
+    structuredClone(world.machines["app1"]!.services["dkv-gateway"]),
+  );
+  for (const name of ["secret", "password", "ca"]) {
+    expect(await rotate(bench, name)).toMatch(/install --update any-gateway\nThen run/);
+    copy.loaded = { ...copy.loaded!, files: filesOf("any-gateway") };
+    await rotate(bench, name, { finish: true });
+  }
+  for (const name of ["certificates", "backup-key"]) await rotate(bench, name);
+  expect([world.outages, world.machines["app1"]!.files]).toEqual([[], filesOf("app1")]);
+  expect(world.stops).not.toContain("app1 dkv-gateway");
+  expect(Object.keys(filesOf("app1"))).not.toContain("backup.key");
+  world.machines["app1"]!.answers = false;
+  expect((await bench.run(rotation("secret"), {})).text).toContain("cannot reach app1");
+}, 60_000);
+
+test("a gateway's host that does not answer delays no change of the nodes, and fails the run", async () => {
+  const bench = await Bench.serving(NEW, { gateways: ["app1"] });
+  bench.world.machines["app1"]!.answers = false;
+  bench.set("maxclients", "500");
+  const { exitCode, text } = await bench.apply();
+  expect([exitCode, bench.world.stops.length]).toEqual([1, 3]);
+  expect(text).toContain("all else is done, but app1 did not answer");
+});
+
+test("no gateway comes beside a node, with another secret, or into a cluster of an earlier version", async () => {
+  const expectRefusal = async (bench: Bench, flags: object, words: string) => {
+    const { exitCode, text } = await bench.apply(flags);
+    expect([exitCode, text, bench.world.stops]).toEqual([2, expect.stringContaining(words), []]);
+  };
+  await expectRefusal(await Bench.serving(OLD), { gateways: ["app1"] }, "no gateway can serve");
+  const bench = await Bench.serving(NEW, { gateways: ["app1"] });
+  await expectRefusal(bench, { package: packageOf(OLD) }, "--drop-gateways app1");
+  await expectRefusal(bench, { gateways: ["db1"] }, "both a node and a gateway");
+  await expectRefusal(bench, { add: ["app1"] }, "both a node and a gateway");
+  await expectRefusal(bench, { dropGateways: ["db1"] }, "db1 is no gateway");
+  bench.world.machines["app2"] = { ...structuredClone(bench.world.machines["db1"]!), services: {} };
+  await expectRefusal(bench, { gateways: ["app2"] }, "app2 would have both");
+  bench.edit("app1/secrets.conf", (text) => text.replace("cluster-secret ", "cluster-secret x"));
+  await expectRefusal(bench, {}, "has another cluster-secret");
+});
