@@ -16,7 +16,7 @@ import type { ReplyValue } from "../../support/raw-connection.ts";
 const UNSENT = /^(shutdown|replicaof|slaveof|cluster\|(failover|forget|leave|mode|recover|reset))$/;
 /** The reply describes the process or the connection that gives it, or a moment. Only its kind is compared. */
 const OF_PROCESS =
-  /^(info|role|hello|time|lastsave|client\|(id|info|list)|acl\|(genpass|log)|cluster\|.*|memory\|(stats|doctor|malloc-stats)|latency\|.*|slowlog\|.*|ft\.info|object\|idletime)$/;
+  /^(info|role|hello|time|lastsave|client\|(id|info|list)|acl\|(genpass|log)|cluster\|.*|memory\|(stats|doctor|malloc-stats)|latency\|.*|slowlog\|.*|ft\.info|ts\.(in|de)crby|object\|idletime)$/;
 /** The work of operators, which only a node does. */
 const OF_OPERATORS = /^cluster\|(abort|drain|join|move|moves|rebalance)$/;
 const [KEY, OTHER_KEY] = ["{t}key", "{t}other"];
@@ -24,6 +24,11 @@ const INDEX: Words[] = [
   ["FT.DROPINDEX", "m1"],
   ["FT.CREATE", "m1", "PREFIX", "1", "doc:", "SKIPINITIALSCAN", "SCHEMA", "m1", "TAG"],
   ["HSET", "doc:1", "m1", "m1"],
+];
+
+const UNMOVE: Words[] = [
+  ["SELECT", "1"],
+  ["DEL", KEY],
 ];
 
 function kindOf(reply: ReplyValue | undefined): unknown {
@@ -43,7 +48,7 @@ export async function differingReplies(primary: number, gateway: number): Promis
   for (const spec of COMMANDS.filter(({ isRunnable, name }) => isRunnable && !UNSENT.test(name))) {
     const request = samples.textsOf(formsOf(spec)[0]!.words, KEY, OTHER_KEY);
     const replyAt = async (port: number) => {
-      const setup = spec.name.startsWith("ft.") ? INDEX : [];
+      const setup = spec.name.startsWith("ft.") ? INDEX : spec.name === "move" ? UNMOVE : [];
       await askAll(primary, [...copiesOf(typesOf(spec)[0]!, "small", KEY, OTHER_KEY), ...setup]);
       // RANDOMKEY has one choice, and a connection's first command has no earlier state.
       const before =
