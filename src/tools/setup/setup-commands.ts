@@ -2,12 +2,12 @@
 import { json } from "node:stream/consumers";
 import { type Command, InvalidArgumentError } from "commander";
 import { StartupError } from "../../base/errors.ts";
+import { listArgument } from "../apply/apply-options.ts";
 import {
   RESCUE_STEP,
   type RescueReply,
   type RescueRequest,
 } from "../apply/machine/machine-rescue.ts";
-import { listArgument } from "../apply/apply-options.ts";
 import type { SiteEnvironment } from "../apply/real-site.ts";
 import { type UpdateFlags, updateMachine } from "../apply/update-machine.ts";
 import { ToolError } from "../tool-error.ts";

@@ -192,6 +192,21 @@ test("a frozen gateway blocks no change of the users, and then serves neither th
   expect(await nextValue(reader!)).toBe("new");
 });
 
+test("a write that waits at a silent primary gets its reply from the successor, and runs once", async () => {
+  await untilWhole();
+  const node = await primary();
+  const client = await connect(first);
+  expect(await askValue(client, "INCR", "silent")).toBe(1);
+  node.signal("SIGSTOP");
+  try {
+    expect(await askValue(client, "INCR", "silent")).toBe(2);
+  } finally {
+    node.signal("SIGCONT");
+  }
+  await untilWhole();
+  expect(await askValue(client, "GET", "silent")).toBe("2");
+});
+
 test("connections keep their user, database, subscription, tracking and wait through the death of each node", async () => {
   await first.ask("ACL", "SETUSER", "kept", "on", ">word", "~*", "&*", "+@all");
   const [client, subscriber, waiter, tracker] = (await Promise.all(

@@ -1,11 +1,23 @@
 /** The cases of procedures.test.ts that have gateways. */
 import { expect } from "bun:test";
 import { readFolder } from "../../../src/tools/apply/folder/folder-store.ts";
-import { APP_HOSTS, Bench, NEW, packageOf } from "./bench.ts";
+import { APP_HOSTS, Bench, HOSTS, NEW, packageOf } from "./bench.ts";
+import { BACKUP, dataOn, lose, loseName } from "./rescue-scenarios.ts";
 import type { Scenario } from "./scenarios.ts";
 
 const gatewayOn = ({ world }: Bench, host: string) => world.machines[host]!.services["dkv-gateway"];
 const serving = () => Bench.serving(NEW, { gateways: APP_HOSTS });
+
+const AFTER_RESCUE = {
+  verify({ path, world }: Bench) {
+    const addresses = readFolder(path).folders.map(({ settings }) => settings.get("zookeeper"));
+    expect(new Set(addresses).size).toBe(1);
+    expect(world.stops).toEqual(expect.arrayContaining(["app1 dkv-gateway", "app2 dkv-gateway"]));
+  },
+  begins: ["ensemble"],
+  isEmergency: true,
+  isOnce: true,
+} as const;
 
 export const GATEWAY_SCENARIOS: readonly Scenario[] = [
   {
@@ -40,5 +52,26 @@ export const GATEWAY_SCENARIOS: readonly Scenario[] = [
       expect([hosts, bench.world.machines["app1"]!.files]).toEqual([APP_HOSTS.slice(round), {}]);
       expect(gatewayOn(bench, "app1")).toMatchObject({ activity: "stopped", isEnabled: false });
     },
+  },
+  {
+    name: "gateways, when two machines are lost and one gets another name",
+    prepare: serving,
+    occasion(bench, round) {
+      lose(bench, "db1");
+      const replace = [loseName(bench, `db${2 * round}`, `db${2 * round + 2}`)];
+      return { from: ["db3"], replace, package: packageOf(NEW) };
+    },
+    ...AFTER_RESCUE,
+  },
+  {
+    name: "gateways, when a backup is restored",
+    prepare: serving,
+    occasion(bench) {
+      const { history } = dataOn(bench, "db1")!;
+      bench.world.backups[BACKUP] = [{ history, from: 1, until: 100 }];
+      lose(bench, ...HOSTS);
+      return { restore: true, package: packageOf(NEW) };
+    },
+    ...AFTER_RESCUE,
   },
 ];

@@ -153,7 +153,9 @@ export function writeSteps(context: ProcedureContext, placed: readonly PlacedSer
 
 /** A running gateway would keep to its former cluster. */
 export function startSteps(context: ProcedureContext, placed: readonly PlacedService[]): Step[] {
-  return placed.map(({ machine, service }) => startStep(context, machine, service, service.kind === "gateway" ? "restart" : "start"));
+  return placed.map(({ machine, service }) =>
+    startStep(context, machine, service, service.kind === "gateway" ? "restart" : "start"),
+  );
 }
 
 export function quorumSteps(context: ProcedureContext, servers: readonly PlacedService[]): Step[] {
