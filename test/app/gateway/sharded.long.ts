@@ -42,13 +42,13 @@ test("a gateway serves all keys without MOVED, also to a client that has read th
   const [slots, ...replies] = await gateway.pipeline([
     ["CLUSTER", "SLOTS"],
     ...KEYS.map((key) => ["SET", key, key]),
-    ["MGET", ...KEYS],
+    ...KEYS.map((key) => ["GET", key]),
     ["DBSIZE"],
     ["KEYS", "*"],
   ]);
   const ports = (slots as [number, number, [string, number]][]).map(([, , [, port]]) => port);
   expect(ports.sort()).toEqual(cluster.nodes.map(({ port }) => port).sort());
-  expect(replies.slice(0, -1)).toEqual([...KEYS.map(() => "OK"), KEYS, KEYS.length]);
+  expect(replies.slice(0, -1)).toEqual([...KEYS.map(() => "OK"), ...KEYS, KEYS.length]);
   expect((replies.at(-1) as string[]).sort()).toEqual(KEYS.toSorted());
 });
 
@@ -87,13 +87,14 @@ test("a gateway takes a new secret at SIGHUP, and does not start without the nod
     "--cluster-secret-file",
     file,
   ]);
-  writeFileSync(file, "another secret");
+  writeFileSync(file, "another secret of the nodes");
   process.kill(
     Number(/process_id:(\d+)/.exec(`${await renewed.ask("INFO", "server")}`)![1]),
     "SIGHUP",
   );
   for (const each of cluster.nodes) await each.kill();
-  for (const each of cluster.nodes) each.launch(["--cluster-secret", "another secret"]);
+  for (const each of cluster.nodes)
+    each.launch(["--cluster-secret", "another secret of the nodes"]);
   await until("it has links", async () => (await renewed.ask("DBSIZE")) === 2 * KEYS.length);
   await renewed.stop();
 

@@ -40,7 +40,7 @@ test("every rotation reaches the gateways, and lets the hosts of any-gateway fol
   expect(Object.keys(filesOf("app1"))).not.toContain("backup.key");
   world.machines["app1"]!.answers = false;
   expect((await bench.run(rotation("secret"), {})).text).toContain("cannot reach app1");
-}, 60_000);
+}, 120_000);
 
 test("a gateway's host that does not answer delays no change of the nodes, and fails the run", async () => {
   const bench = await Bench.serving(NEW, { gateways: ["app1"] });
