@@ -5,12 +5,14 @@
  *
  * If `dir` is a mount or a link, the fetched set waits within it, so that it is on the same volume.
  */
-import * as fs from "node:fs";
-import { basename, dirname, join } from "node:path";
+import { dirname, join } from "node:path";
 import type { FileSystem } from "../../base/disk/file-system.ts";
+import { removeTree } from "../../base/disk/scratch-files.ts";
+import { isOtherVolume } from "../../base/disk/volumes.ts";
 import { measureFolder, readSmallFile } from "../../base/disk/whole-files.ts";
 import { CorruptionError } from "../../base/errors.ts";
 import { UNLOGGED } from "../../base/logger.ts";
+import { makeDirectoryFor, ownerOf } from "../../base/process/other-user.ts";
 import { readRestoredSetNote } from "../../cluster/formation/restored-set.ts";
 import { MEMBER_BYTES_MAX, parseMemberState } from "../../cluster/node/member-file.ts";
 import { readKept } from "../../cluster/orphan/kept-documents.ts";
@@ -28,15 +30,6 @@ import { segmentNumberOf } from "../../wal/segment.ts";
 const ENTERING = ".entering";
 const REMOVED = ".removed";
 
-function isOtherVolume(path: string): boolean {
-  const own = fs.lstatSync(path, { throwIfNoEntry: false });
-  if (own === undefined) return false;
-  // A bind mount may have its parent's device.
-  const point = ` ${join(fs.realpathSync(dirname(path)), basename(path)).replaceAll(" ", "\\040")} `;
-  const mounts = fs.readFileSync("/proc/self/mountinfo", "utf8").split("\n");
-  return own.isSymbolicLink() || mounts.some((line) => ` ${line.split(" ")[4]} ` === point);
-}
-
 export function fetchedPlaceOf(directory: string): string {
   return isOtherVolume(directory) ? join(directory, "aside-restored") : `${directory}.restored`;
 }
@@ -50,13 +43,13 @@ function unlessCorrupt<T>(read: () => T): T | undefined {
   }
 }
 
-function lastFrameOf(folder: string): NodeMembership["last"] {
-  const names = fs.existsSync(folder) ? fs.readdirSync(folder) : [];
+function lastFrameOf(fileSystem: FileSystem, folder: string): NodeMembership["last"] {
+  const names = fileSystem.exists(folder) ? fileSystem.list(folder) : [];
   for (const name of names
     .filter((each) => segmentNumberOf(each) !== undefined)
     .sort()
     .reverse()) {
-    const bytes = fs.readFileSync(join(folder, name));
+    const bytes = readSmallFile(fileSystem, join(folder, name));
     const arena = newViews(Math.ceil(bytes.length / 8) * 8);
     arena.bytes.set(bytes);
     let last: NodeMembership["last"];
@@ -89,7 +82,7 @@ function membershipOf(fileSystem: FileSystem, directory: string): NodeMembership
     ...(kept?.nodes ?? []).map(({ id }) => id),
     ...sets.flatMap(({ members }) => members),
   ]);
-  const last = lastFrameOf(join(directory, LOG_FOLDER));
+  const last = lastFrameOf(fileSystem, join(directory, LOG_FOLDER));
   return { nodeId, clusterId, setId, last, sets, nodeIds: [...nodeIds] };
 }
 
@@ -99,7 +92,7 @@ function restoredOf(fileSystem: FileSystem, directory: string): DataDescription[
     unlessCorrupt(() => readRestoredSetNote(fileSystem, folder))?.clusterId;
   const stages = [
     ["entering", clusterIn(place + ENTERING)],
-    ["fetched", fs.existsSync(join(place, RESTORED_FILE)) ? clusterIn(place) : undefined],
+    ["fetched", fileSystem.exists(join(place, RESTORED_FILE)) ? clusterIn(place) : undefined],
     ["entered", clusterIn(directory)],
   ] as const;
   const [stage, clusterId] = stages.find(([, id]) => id !== undefined) ?? [];
@@ -108,51 +101,49 @@ function restoredOf(fileSystem: FileSystem, directory: string): DataDescription[
 
 export function describeData(fileSystem: FileSystem, directory: string): DataDescription {
   let nearest = directory;
-  while (!fs.existsSync(nearest)) nearest = dirname(nearest);
-  const { bavail, bsize } = fs.statfsSync(nearest);
+  while (!fileSystem.exists(nearest)) nearest = dirname(nearest);
   const fetched = STORE_FOLDERS.map((name) => join(fetchedPlaceOf(directory), name))
-    .filter((folder) => fs.existsSync(folder))
+    .filter((folder) => fileSystem.exists(folder))
     .reduce((sum, folder) => sum + measureFolder(fileSystem, folder), 0);
   return {
     member: unlessCorrupt(() => membershipOf(fileSystem, directory)),
     restored: restoredOf(fileSystem, directory),
-    freeBytes: bavail * bsize + fetched,
+    freeBytes: fileSystem.freeBytes(nearest) + fetched,
     otherVolume: STORE_FOLDERS.map((name) => join(directory, name)).find(isOtherVolume),
   };
 }
 
 /** Removes the copies that another restore has fetched. An unfinished one stays: a restore keeps the files that it can use. */
-export function removeOtherFetches(fileSystem: FileSystem, directory: string, clusterId: string) {
+export async function removeOtherFetches(
+  fileSystem: FileSystem,
+  directory: string,
+  clusterId: string,
+) {
   const place = fetchedPlaceOf(directory);
-  for (const ending of [ENTERING, REMOVED])
-    fs.rmSync(place + ending, { recursive: true, force: true });
+  for (const ending of [ENTERING, REMOVED]) await removeTree(place + ending);
   const restored = restoredOf(fileSystem, directory);
   if (restored?.stage !== "fetched" || restored.clusterId === clusterId) return;
   // A kill during the removal must leave nothing under the name of a fetch.
-  fs.renameSync(place, place + REMOVED);
-  fs.rmSync(place + REMOVED, { recursive: true });
+  fileSystem.rename(place, place + REMOVED);
+  await removeTree(place + REMOVED);
 }
 
 /** Does nothing if no set waits. REQUIRES: no node starts meanwhile, and the former data is moved aside. */
-export function enterFetchedSet(fileSystem: FileSystem, directory: string): void {
+export async function enterFetchedSet(fileSystem: FileSystem, directory: string): Promise<void> {
   const place = fetchedPlaceOf(directory);
   const entering = place + ENTERING;
-  if (fs.existsSync(join(place, RESTORED_FILE))) fs.renameSync(place, entering);
-  if (!fs.existsSync(entering)) return;
+  if (fileSystem.exists(join(place, RESTORED_FILE))) fileSystem.rename(place, entering);
+  if (!fileSystem.exists(entering)) return;
   fileSystem.syncDirectory(dirname(entering));
-  if (!fs.existsSync(directory)) {
-    const { uid, gid } = fs.statSync(entering);
-    fs.mkdirSync(directory, { mode: 0o700 });
-    fs.chownSync(directory, uid, gid);
-  }
+  makeDirectoryFor(directory, ownerOf(entering));
   // The note goes last: it shows where the set is.
-  const names = fs
-    .readdirSync(entering)
+  const names = fileSystem
+    .list(entering)
     .sort((a, b) => +(a === RESTORED_SET_FILE) - +(b === RESTORED_SET_FILE));
   for (const name of names) {
-    fs.renameSync(join(entering, name), join(directory, name));
+    fileSystem.rename(join(entering, name), join(directory, name));
     fileSystem.syncDirectory(directory);
   }
-  fs.rmdirSync(entering);
+  await removeTree(entering);
   fileSystem.syncDirectory(dirname(entering));
 }

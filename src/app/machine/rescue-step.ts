@@ -4,10 +4,16 @@
  * It reads the repository as the service would: with the unit's variables, and as the user dkv, which NFS may allow more than root.
  * The process keeps that user, so it serves one request.
  */
-import * as fs from "node:fs";
-import { dirname, join } from "node:path";
+import { join } from "node:path";
 import { DiskError, StartupError } from "../../base/errors.ts";
 import { SystemProcessMemory } from "../../base/memory/process-memory.ts";
+import {
+  adoptVariables,
+  becomeUser,
+  makeDirectoryFor,
+  ownerOf,
+  type SystemUser,
+} from "../../base/process/other-user.ts";
 import type { DirectiveName } from "../../config/directives.ts";
 import { toVariable } from "../../config/sources.ts";
 import type { RescueReply, RescueRequest } from "../../tools/apply/machine/machine-rescue.ts";
@@ -40,9 +46,9 @@ export async function runRescueStep(
 ): Promise<RescueReply> {
   try {
     const folder = join(scratch, "folder");
-    fs.mkdirSync(folder, { mode: 0o700 });
+    environment.system.makeDirectory(folder);
     for (const [name, content] of Object.entries(request.files))
-      fs.writeFileSync(join(folder, name), Buffer.from(content, "base64"));
+      environment.system.create(join(folder, name), Buffer.from(content, "base64"));
     const { system, clock } = environment;
     const service = await Service.find(USER, system);
     const settings = new DkvSettings(new Machine(folder, system, clock), service.variables);
@@ -84,7 +90,7 @@ class RescueStep {
       case "describe":
         return describeData(fileSystem, directory);
       case "enter":
-        return enterFetchedSet(fileSystem, directory);
+        return await enterFetchedSet(fileSystem, directory);
       case "plan": {
         const { options, zone } = task.wish;
         return JSON.parse(
@@ -98,16 +104,18 @@ class RescueStep {
           this.#write("plan.json", JSON.stringify(task.plan)),
         ]);
       case "fetch": {
-        removeOtherFetches(fileSystem, directory, task.plan.clusterId);
+        await removeOtherFetches(fileSystem, directory, task.plan.clusterId);
         const place = fetchedPlaceOf(directory);
-        fs.mkdirSync(dirname(place), { recursive: true, mode: 0o755 });
-        fs.mkdirSync(place, { recursive: true, mode: 0o700 });
+        makeDirectoryFor(place, this.#user());
         const plan = this.#write("plan.json", JSON.stringify(task.plan));
-        const output = await this.#restore(
-          ["--plan", plan, "--set", `${task.set}`, "--dir", place],
-          "UTC",
+        const output = await this.#restore([
+          "--plan",
+          plan,
+          "--set",
+          `${task.set}`,
+          "--dir",
           place,
-        );
+        ]);
         this.#environment.stderr.write(output);
         return undefined;
       }
@@ -116,7 +124,7 @@ class RescueStep {
 
   #write(name: string, content: string | Buffer): string {
     const path = join(this.#scratch, name);
-    fs.writeFileSync(path, content, { mode: 0o600 });
+    this.#environment.system.create(path, content);
     return path;
   }
 
@@ -143,30 +151,15 @@ class RescueStep {
     };
   }
 
-  /** Before the package has made the user dkv, the owner of the repository's directory stands in. */
-  #becomeUser(address: string, owned: readonly string[]): void {
-    const { system } = this.#environment;
-    const { userId } = this.#service;
-    const owner =
-      userId === undefined && !address.startsWith("s3://")
-        ? fs.statSync(address, { throwIfNoEntry: false })
-        : undefined;
-    const uid = userId ?? owner?.uid;
-    if (uid === undefined || uid === process.geteuid!()) return;
-    const groups = owner
-      ? [owner.gid]
-      : system.run("id", ["-G", USER]).output.split(" ").map(Number);
-    const files = fs
-      .readdirSync(this.#scratch, { recursive: true })
-      .map((name) => join(this.#scratch, `${name}`));
-    for (const path of [...files, this.#scratch, ...owned]) fs.lchownSync(path, uid, groups[0]!);
-    process.setgroups!(groups);
-    process.setgid!(groups[0]!);
-    process.setuid!(uid);
+  #user(): SystemUser | undefined {
+    const { userId: uid } = this.#service;
+    if (uid === undefined) return undefined;
+    const { output } = this.#environment.system.run("id", ["-G", USER]);
+    return { uid, groups: output.split(" ").map(Number) };
   }
 
-  /** Runs `dkv restore --cluster`, and returns its output. `owned` becomes the user's. Throws ToolError. */
-  async #restore(words: readonly string[], zone = "UTC", ...owned: string[]): Promise<string> {
+  /** Runs `dkv restore --cluster`, and returns its output. Throws ToolError. */
+  async #restore(words: readonly string[], zone = "UTC"): Promise<string> {
     const { source } = this.#request;
     const { system, stderr } = this.#environment;
     const place = source?.place.replace(/^file:(\/\/)?/i, "");
@@ -177,8 +170,10 @@ class RescueStep {
       throw new ToolError("its folder has no backup-to. Set that, or name a backup with --source");
     const variables = this.#variables();
     // AWS's own code for roles reads the process's variables.
-    if (variables["DKV_BACKUP_S3_ROLE"] === "yes") Object.assign(process.env, variables);
-    this.#becomeUser(address, owned);
+    if (variables["DKV_BACKUP_S3_ROLE"] === "yes") adoptVariables(variables);
+    // Before the package has made the user dkv, the owner of the repository's directory stands in.
+    const user = this.#user() ?? (address.startsWith("s3://") ? undefined : ownerOf(address));
+    if (user !== undefined) becomeUser(user, this.#scratch);
     let output = "";
     let failure = "";
     const status = await runRestore(
@@ -187,7 +182,7 @@ class RescueStep {
         ...this.#environment,
         ...{ variables, zone, userId: 0, ownerOf: () => 0 },
         processMemory: new SystemProcessMemory(),
-        randomBytes: (count) => crypto.getRandomValues(new Uint8Array(count)),
+        randomBytes: (count) => system.randomBytes(count),
         signal: new AbortController().signal,
         stdout: { write: (text) => (output += text) },
         stderr: {

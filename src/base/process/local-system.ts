@@ -71,6 +71,10 @@ export class LocalSystem {
     }
   }
 
+  randomBytes(count: number): Buffer {
+    return randomBytes(count);
+  }
+
   makeSecret(): string {
     return randomBytes(SECRET_BYTES).toString("hex");
   }

@@ -4,6 +4,7 @@
  * They keep one rule: a node without data is disabled until ZooKeeper has a cluster at the path in its settings. So it begins no
  * empty cluster, wherever a run ends, and whichever machine boots.
  */
+import { dateAt } from "../../../base/clock.ts";
 import { listText } from "../../../base/text/figures.ts";
 import { shellWord } from "../../../base/text/typed-words.ts";
 import { ToolError } from "../../tool-error.ts";
@@ -27,7 +28,7 @@ type Kind = MachineService["kind"];
 export const hostsText = (machines: readonly MachineFolder[]) =>
   listText(machines.map(({ host }) => host));
 
-export const timeText = (ms: number) => new Date(ms).toISOString();
+export const timeText = (ms: number) => dateAt(ms).toISOString();
 
 /** Returns options as an operator would type them. */
 export const optionsText = (words: readonly string[]) => words.map(shellWord).join(" ");
