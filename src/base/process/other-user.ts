@@ -14,11 +14,10 @@ export function ownerOf(path: string): SystemUser | undefined {
   return stats && { uid: stats.uid, groups: [stats.gid] };
 }
 
-/** Makes a directory for this user alone, unless it exists. */
+/** Makes a directory for this user alone. One that exists only gets that owner. */
 export function makeDirectoryFor(path: string, user: SystemUser | undefined): void {
-  if (fs.existsSync(path)) return;
   fs.mkdirSync(path, { recursive: true, mode: 0o700 });
-  if (user !== undefined) fs.chownSync(path, user.uid, user.groups[0]!);
+  if (user !== undefined) fs.lchownSync(path, user.uid, user.groups[0]!);
 }
 
 /** Gives `tree` to the user, and becomes that user for the rest of the process. REQUIRES: no other user can write in `tree`. */
