@@ -13,10 +13,17 @@ import type { ModelProgram } from "./model-site.ts";
 
 export const hashOf = (password: string) => createHash("sha256").update(password).digest("hex");
 
-const certificatesIn = (text = "") =>
-  (text.match(/-----BEGIN CERTIFICATE[\s\S]*?END CERTIFICATE-----/g) ?? []).map(
-    (pem) => new X509Certificate(pem),
-  );
+const parsed = new Map<string, X509Certificate[]>();
+
+function certificatesIn(text = ""): X509Certificate[] {
+  const pems = text.match(/-----BEGIN CERTIFICATE[^-]*-----[^-]*-----END CERTIFICATE-----/g) ?? [];
+  if (!parsed.has(text))
+    parsed.set(
+      text,
+      pems.map((pem) => new X509Certificate(pem)),
+    );
+  return parsed.get(text)!;
+}
 
 const verdicts = new Map<string, boolean>();
 

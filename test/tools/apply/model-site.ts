@@ -297,7 +297,7 @@ export class ModelSite implements Site {
         try {
           return await around(() => method(...args));
         } finally {
-          noteRefusals(this.#world);
+          if (!/^(observe|look|check)/.test(name)) noteRefusals(this.#world);
         }
       };
       return [name, call];

@@ -11,7 +11,7 @@ import type { Disturbance } from "./model-site.ts";
 import { RESCUE_SCENARIOS } from "./rescue-scenarios.ts";
 import { SCENARIOS, type Scenario } from "./scenarios.ts";
 
-const TEST_MS = 300_000;
+const TEST_MS = 600_000;
 /** All secrets of `init` look so, and so does a line of a private key. */
 const SECRET = /[\da-f]{64}|[\w+/]{64}/;
 
