@@ -56,7 +56,7 @@ const SET: MonitoredSet = {
   replicas: [{ ...NODE, isLearner: false }],
   sentinels: [{ ...NODE, isDown: true }],
 };
-const SERVICE: Omit<SentinelService, "password"> = {
+const SERVICE: Omit<SentinelService, "passwords"> = {
   nodeId: NODE.nodeId,
   port: 26_379,
   users: { authenticate: () => undefined, named: () => undefined, lease: NO_LEASE },
@@ -103,7 +103,7 @@ async function converse(
     terminate: () => session.onClose(),
   };
   const session: SentinelSession = new SentinelSession(1, socket as unknown as StreamSocket, {
-    service: { ...SERVICE, password },
+    service: { ...SERVICE, passwords: password === "" ? [] : [password] },
     followers: new SentinelFollowers(),
     clock: Object.assign(new SystemClock(), { immediate: (action: () => void) => action() }),
     onHeld: () => undefined,

@@ -1,4 +1,4 @@
-/** The cases of procedures.test.ts that have gateways. */
+/** The cases of procedures.long.ts that have gateways. */
 import { expect } from "bun:test";
 import { readFolder } from "../../../src/tools/apply/folder/folder-store.ts";
 import { APP_HOSTS, Bench, HOSTS, NEW, packageOf } from "./bench.ts";

@@ -1,4 +1,4 @@
-/** What `--replace`, `--from` and `--restore` refuse, and what their plans say. procedures.test.ts disturbs their runs. */
+/** What `--replace`, `--from` and `--restore` refuse, and what their plans say. procedures.long.ts disturbs their runs. */
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import { X509Certificate } from "node:crypto";
 import { readFolder } from "../../../src/tools/apply/folder/folder-store.ts";

@@ -1,4 +1,4 @@
-/** The cases that procedures.test.ts disturbs. Each procedure of `cluster apply` needs one. */
+/** The cases that procedures.long.ts disturbs. Each procedure of `cluster apply` needs one. */
 import { expect } from "bun:test";
 import type { ApplyFlags, Procedure, RunFlags } from "../../../src/tools/apply/procedure.ts";
 import type { RotateFlags } from "../../../src/tools/rotate/rotation.ts";

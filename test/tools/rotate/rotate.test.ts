@@ -1,4 +1,4 @@
-/** Rotations beside other procedures, and their refusals. apply/procedures.test.ts disturbs each of them. */
+/** Rotations beside other procedures, and their refusals. apply/procedures.long.ts disturbs each of them. */
 import { afterAll, expect, test } from "bun:test";
 import { X509Certificate } from "node:crypto";
 import * as fs from "node:fs";

@@ -1,4 +1,4 @@
-/** The rotations, as cases for apply/procedures.test.ts. The model notes each login or link that would fail (model-secrets.ts). */
+/** The rotations, as cases for apply/procedures.long.ts. The model notes each login or link that would fail (model-secrets.ts). */
 import { expect } from "bun:test";
 import { X509Certificate } from "node:crypto";
 import { readFolder } from "../../../src/tools/apply/folder/folder-store.ts";
