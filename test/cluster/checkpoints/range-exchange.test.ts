@@ -160,15 +160,9 @@ describe("a mend", () => {
 describe("a replica that needs a copy, and has no room for it,", () => {
   const lose = ({ node }: Machine) =>
     partsOf(node!.store).lsm.corruption.noteLoss(new Error("lost") as never);
-  /** Its nodes keep no log for receipts, which they would give up for the copy. */
-  const restedSet = () => {
-    const set = new SickSet();
-    set.runFor(41_000);
-    return set;
-  };
 
   test.each([0, 10])("leaves the set and drops its data, beside %d writes", (writes) => {
-    const set = restedSet();
+    const set = new SickSet();
     const sick = set.replicas[0]!;
     fillDisk(sick);
     lose(sick);
@@ -182,7 +176,7 @@ describe("a replica that needs a copy, and has no room for it,", () => {
 
   test.each(["is absent", "is corrupt, too"])("stays if the other replica %s", (how) => {
     using _ = withoutMending();
-    const set = restedSet();
+    const set = new SickSet();
     const [sick, other] = set.replicas as [Machine, Machine];
     if (how === "is absent") set.switchOff(other);
     else for (const act of [fillDisk, lose]) act(other);
@@ -199,7 +193,7 @@ describe("a replica that needs a copy, and has no room for it,", () => {
   });
 
   test("takes frames again within two seconds if a commit waits for it", () => {
-    const set = restedSet();
+    const set = new SickSet();
     const [sick, other] = set.replicas as [Machine, Machine];
     fillDisk(sick);
     lose(sick);

@@ -31,7 +31,21 @@ export class SickSet extends LargeCluster {
     this.add(3);
     this.runUntil("a writer", () => this.isServedBy(1));
     this.write(KEYS);
-    this.runFor(500);
+    this.#dropRecentLog();
+  }
+
+  /** Members keep their last 40 s of log for receipts. An empty node would catch up from that, and need no copy. */
+  #dropRecentLog(): void {
+    const { retainBytesMax } = this;
+    this.retainBytesMax = 0;
+    this.runFor(250);
+    this.retainBytesMax = retainBytesMax;
+    this.runFor(250);
+    for (const { node, process } of this.machines) {
+      expect(node!.store.housekeeping.disk.keptLogBytes).toBe(0);
+      // A power failure would bring the files back.
+      process.life!.fileSystem.syncDirectory("/data/wal");
+    }
   }
 
   get writer(): Machine {
