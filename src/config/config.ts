@@ -198,6 +198,8 @@ export class Config {
   readonly #given = new Set<string>();
   /** Canonical names that CONFIG SET changed since the start. */
   readonly #changed = new Set<string>();
+  /** The values that the sources had when they were last read, or written by CONFIG REWRITE. */
+  readonly #ofSources: Record<string, unknown>;
   readonly #listeners = new Map<string, Listener<unknown>[]>();
   readonly #checks: ChangeCheck[] = [];
   /** Why directives that can be set elsewhere cannot be set in this process. */
@@ -252,6 +254,7 @@ export class Config {
     if (withoutEffect.size > 0)
       warnings.push(`directives without effect in dkv: ${[...withoutEffect].join(", ")}`);
     for (const [name, slot] of this.#slots) this.#values[name] = slot.value;
+    this.#ofSources = { ...this.#values };
     this.machineBytes = memoryLimitBytes(options.machine);
     this.#defaultBudgetBytes = defaultBudgetBytes(options.machine);
     if (this.memoryBytes < LOADED_BYTES_MIN) warnings.push(BUDGET_RAISED);
@@ -290,6 +293,11 @@ export class Config {
   /** A directive's typed value. One property read: cheap enough for every command. */
   get<Name extends DirectiveName>(name: Name): DirectiveValues[Name] {
     return (this.#values as DirectiveValues)[name];
+  }
+
+  /** Returns the value that the sources are known to have. CONFIG SET alone does not change it. */
+  getOfSources<Name extends DirectiveName>(name: Name): DirectiveValues[Name] {
+    return (this.#ofSources as DirectiveValues)[name];
   }
 
   /** Whether the file, the environment or the command line has the directive. */
@@ -394,6 +402,7 @@ export class Config {
     const names = Object.keys(values) as DirectiveName[];
     for (const name of names) {
       this.adopt(name, values[name]!);
+      this.#ofSources[name] = values[name];
       this.#changed.delete(name);
     }
     for (const name of names)
@@ -468,6 +477,8 @@ export class Config {
     } catch (cause) {
       return `ERR Rewriting config file: ${(cause as Error).message}`;
     }
+    for (const name of this.#changed)
+      if (this.#slots.get(name)!.outside === undefined) this.#ofSources[name] = this.#values[name];
     return this.#undoneAtNextStart();
   }
 

@@ -9,7 +9,7 @@ import type { Logger } from "../../base/logger.ts";
 import { FIRST_SECRETS, SECRET_NAMES, type SecretName } from "../../base/secrets.ts";
 import { Config, type ConfigSources, comesFromPipe, isPipe } from "../../config/config.ts";
 import { DEFAULT_USER } from "../../execution/access/user.ts";
-import { passwordRule } from "../../execution/access/user-lines.ts";
+import { passwordRules } from "../../execution/access/user-lines.ts";
 import type { Users } from "../../execution/access/users.ts";
 import { secretOf } from "./cluster-settings.ts";
 
@@ -31,8 +31,6 @@ export class SecretReload {
   readonly #config: Config;
   readonly #sources: ConfigSources;
   readonly #logger: Logger;
-  /** The value that the sources had when they were last read. */
-  #requirepass: string;
   /** Undefined while the node starts. */
   #users: Users | undefined = undefined;
   #isDue = false;
@@ -41,7 +39,6 @@ export class SecretReload {
     this.#config = config;
     this.#sources = sources;
     this.#logger = logger;
-    this.#requirepass = config.get("requirepass");
   }
 
   /** Called once the node has started. A signal that came before takes effect now. */
@@ -79,18 +76,26 @@ export class SecretReload {
 
   /** Throws StartupError. */
   #take(secrets: Secrets): void {
-    const before = { ...secretsIn(this.#config), requirepass: this.#requirepass };
+    const config = this.#config;
+    const before = { ...secretsIn(config), requirepass: config.getOfSources("requirepass") };
     // An empty or half-written file must not open a port.
     const lost = FIRST_SECRETS.find((name) => before[name] !== "" && secrets[name] === "");
     if (lost !== undefined)
       throw new StartupError(`${lost} is missing now, and only a restart removes it`);
     const changed = SECRET_NAMES.filter((name) => secrets[name] !== before[name]);
     if (changed.length === 0) return;
-    this.#requirepass = secrets.requirepass;
-    this.#config.renew(Object.fromEntries(changed.map((name) => [name, secrets[name]])));
+    const former = passwordRules(config);
+    config.renew(Object.fromEntries(changed.map((name) => [name, secrets[name]])));
     this.#logger.info({ directives: changed.join(" ") }, "secrets loaded");
+    if (changed.some((name) => name.startsWith("requirepass"))) this.#compareDefault(former);
+  }
+
+  /** Warns if the user default lacks a password that the directives have, or keeps one that they have lost. */
+  #compareDefault(formerRules: readonly string[]): void {
     const { passwords } = this.#users!.named(DEFAULT_USER)!.rules;
-    const hash = passwordRule(secrets.requirepass).slice(1);
-    if (changed.includes("requirepass") && !passwords.has(hash)) this.#logger.warn({}, NO_EFFECT);
+    const wanted = passwordRules(this.#config);
+    const isWrong = (rule: string) =>
+      rule !== "nopass" && passwords.has(rule.slice(1)) !== wanted.includes(rule);
+    if ([...formerRules, ...wanted].some(isWrong)) this.#logger.warn({}, NO_EFFECT);
   }
 }
