@@ -342,6 +342,10 @@ test("a directory of format 10 opens whole, and has the latest format only once 
   expect(await client.pexpiretime("edited")).toBe(4_102_444_800_000);
   expect([await client.hincrby("hash", "a", 1), await client.expire("edited", 99)]).toEqual([2, 1]);
   expect(await client.info("dkv")).toMatch(/data_format:10\r.*data_oldest_version:0\.11\.0\r/s);
+  await client.call("ACL", "SETUSER", "app", "+@all", "-finalize");
+  expect(await client.info("dkv")).toMatch(/_version:0\.13\.0\r.*_for:.* finalize\r/s);
+  await client.call("ACL", "DELUSER", "app");
+  expect(await client.info("dkv")).toContain("data_oldest_version:0.11.0\r");
   expect(await finalize()).toMatchObject({ exitCode: 2, stderr: expect.stringContaining("--yes") });
   expect(formatOf(server)).toBe(10);
 

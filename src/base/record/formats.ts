@@ -79,11 +79,6 @@ export function formatOfVersion(version: string, formats = FORMATS): number {
   return (row ?? formats[0]!).format;
 }
 
-/** REQUIRES: a format that this version reads. */
-export function rowOfFormat(format: number): FormatRow {
-  return FORMATS[format - 1]!;
-}
-
 /** Returns true if `version` of dkv can be a node of a plain cluster. */
 export function knowsPlainMode(version: string): boolean {
   return compareVersions(version, "0.3.0") >= 0;
@@ -143,21 +138,41 @@ const RULE_SINCE_050 = /(?<= "?)[+-]client\|reads(?=[ )]|$)/;
 const RULE_SINCE_040 =
   /(?<= "?)[+-](feed(\|\w+)?(?=[ )]|$)|(delex|delifeq|digest|msetex|xackdel|xcfgset|xdelex|xidmprecord|xnack)\|[^ )]*)/;
 
+/** Ascending. */
+const RULES_SINCE = [
+  ["0.4.0", RULE_SINCE_040],
+  ["0.5.0", RULE_SINCE_050],
+  ["0.6.0", RULE_SINCE_060],
+  ["0.7.0", RULE_SINCE_070],
+  ["0.8.0", RULE_SINCE_080],
+  ["0.9.0", RULE_SINCE_090],
+  ["0.11.0", RULE_SINCE_0110],
+  ["0.12.0", RULE_SINCE_0120],
+  ["0.13.0", RULE_SINCE_0130],
+] as const;
+
+function rulesUnknownTo(version: string, text: string): { since: string; rule: string }[] {
+  return RULES_SINCE.flatMap(([since, pattern]) => {
+    const rule = compareVersions(version, since) < 0 ? pattern.exec(text)?.[0] : undefined;
+    return rule === undefined ? [] : { since, rule };
+  });
+}
+
 /** Returns a rule in a user's stored text that `version` of dkv does not know. A node with such a user serves no client. */
 export function ruleUnknownTo(version: string, text: string): string | undefined {
-  const unknown = (since: string, rule: RegExp) =>
-    compareVersions(version, since) < 0 ? rule.exec(text)?.[0] : undefined;
-  return (
-    unknown("0.4.0", RULE_SINCE_040) ??
-    unknown("0.5.0", RULE_SINCE_050) ??
-    unknown("0.6.0", RULE_SINCE_060) ??
-    unknown("0.7.0", RULE_SINCE_070) ??
-    unknown("0.8.0", RULE_SINCE_080) ??
-    unknown("0.9.0", RULE_SINCE_090) ??
-    unknown("0.11.0", RULE_SINCE_0110) ??
-    unknown("0.12.0", RULE_SINCE_0120) ??
-    unknown("0.13.0", RULE_SINCE_0130)
-  );
+  return rulesUnknownTo(version, text)[0]?.rule;
+}
+
+/** Returns the row of `format`; with a later version if one of the users' stored texts needs that. */
+export function rowWithUsers(format: number, texts: Iterable<string>): FormatRow {
+  let row = FORMATS[format - 1]!;
+  for (const text of texts) {
+    const newest = rulesUnknownTo(row.since, text).at(-1);
+    if (newest === undefined) continue;
+    const [command] = newest.rule.slice(1).split("|");
+    row = { format, since: newest.since, brings: `ACL rules for ${command}` };
+  }
+  return row;
 }
 
 /** Compares major, minor and patch as numbers. A suffix such as "-rc.1" does not count. */

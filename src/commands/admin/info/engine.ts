@@ -6,7 +6,8 @@
  * repository (execution/saves.ts).
  */
 
-import { FORMATS, rowOfFormat } from "../../../base/record/formats.ts";
+import { FORMATS, type FormatRow, rowWithUsers } from "../../../base/record/formats.ts";
+import type { UserLines } from "../../../execution/access/user-lines.ts";
 import type { ServerContext } from "../../../execution/handler.ts";
 import type { Loading } from "../../../execution/loading.ts";
 import { lengthMax } from "../../shared/string-length.ts";
@@ -133,8 +134,19 @@ function logFields({ clock, config, store }: ServerContext): InfoField[] {
   ];
 }
 
-function formatFields({ store }: ServerContext): InfoField[] {
-  const { since, brings } = rowOfFormat(store.housekeeping.directoryFormat);
+/** The users' texts are searched once after each change. */
+const oldestRows = new WeakMap<UserLines, FormatRow>();
+
+function oldestRow({ store, users: { lines } }: ServerContext): FormatRow {
+  const format = store.housekeeping.directoryFormat;
+  if (oldestRows.get(lines)?.format !== format)
+    oldestRows.set(lines, rowWithUsers(format, lines.values()));
+  return oldestRows.get(lines)!;
+}
+
+function formatFields(server: ServerContext): InfoField[] {
+  const { store } = server;
+  const { since, brings } = oldestRow(server);
   const latest = FORMATS.at(-1)!;
   return [
     ["data_format", store.log.format],
