@@ -2,7 +2,7 @@
 import { expect, test } from "bun:test";
 import { FORMATS } from "../../src/base/record/formats.ts";
 import { CurrentTopology } from "../../src/cluster/current-topology.ts";
-import { FormatGate, refusalOfFormat } from "../../src/cluster/format-gate.ts";
+import { FormatGate, refusalOfFormat, whyNotFinalize } from "../../src/cluster/format-gate.ts";
 import type { Message } from "../../src/cluster/replication/message.ts";
 import { Topology, type TopologyNode, type TopologySet } from "../../src/cluster/topology.ts";
 import { TraceLogger } from "../sim/cluster/trace-logger.ts";
@@ -55,6 +55,14 @@ test("refusals for a node that is gone name the command that removes it", () => 
   const advice = "upgrade it first, or CLUSTER FORGET it if it is gone for good";
   expect(refusalOfFormat(new Topology(1, sets), 3, TABLE)?.reply).toContain(advice);
   expect(gateOf("n4", 3, sets).gate.whyNoMove("a", "b")).toEndWith(advice);
+});
+
+test("FINALIZE is refused while a node of any set is older, or is down", () => {
+  const refusal = (other: TopologyNode) =>
+    whyNotFinalize(new Topology(1, [setOf("a", [nodeOf(4)]), setOf("b", [other])]));
+  expect(refusal(nodeOf(3))).toBeUndefined();
+  expect(refusal(nodeOf(2))).toBe("ERR node n2 at h:2 runs dkv 0.2.0: upgrade it first");
+  expect(refusal(nodeOf(3, "fail"))).toStartWith("ERR node n3 at h:3 is down: start it");
 });
 
 test.each(ALL)(
