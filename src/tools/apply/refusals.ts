@@ -43,6 +43,9 @@ const SECRETS: Readonly<Record<string, readonly [Reading, Reading]>> = {
   ],
 };
 
+/** Each folder of `cluster init` has its own. */
+const OWN_SECRETS = ["cluster-secret", "zookeeper-auth", "requirepass"];
+
 const installedFolder = ({ host }: MachineFolder, { files }: MachineState) =>
   new MachineFolder(host, PLACES.settings, files);
 
@@ -71,10 +74,7 @@ export function requireOwnMachine(machine: MachineFolder, state: MachineState): 
     });
   }
   const isOther = (name: string) => directive(name)(installed) !== directive(name)(machine);
-  if (
-    (isGateway || !isUnused) &&
-    ["cluster-secret", "zookeeper-auth", "requirepass"].every(isOther)
-  )
+  if ((isGateway || !isUnused) && OWN_SECRETS.every(isOther))
     throw new ToolError(`${host} belongs to another cluster: none of its secrets is in ${path}`, {
       hint: "Take that cluster's folder, or check that the name leads to the right machine.",
     });
@@ -120,4 +120,25 @@ export function requireSecondSecrets({ folder, debian }: ProcedureContext): void
     throw new ToolError(`dkv ${debian.version} cannot take part in a rotation`, {
       hint: `First bring it to its end: dkv cluster rotate ${rotation.name}`,
     });
+}
+
+/**
+ * Throws ToolError if a machine runs a node that has none of the folder's secrets. A rescue takes a machine whatever data it has,
+ * so a wrong name would stop another cluster.
+ */
+export function requireNoOtherCluster({ folder, states }: ProcedureContext): void {
+  for (const machine of folder.machinesWith("node")) {
+    const { host, path, services } = machine;
+    const state = states.get(host)!;
+    const { activity, hasData } = state.services.get(machine.service("node")!.unit)!;
+    const installed = installedFolder(machine, state);
+    const isOther = (name: string) => directive(name)(installed) !== directive(name)(machine);
+    if (activity === "running" && hasData && OWN_SECRETS.every(isOther))
+      throw new ToolError(
+        `${host} runs a node of another cluster: none of its secrets is in ${path}`,
+        {
+          hint: `Check that the name leads to the right machine. To take it anyway, run there: sudo systemctl disable --now ${services.map(({ unit }) => unit).join(" ")}`,
+        },
+      );
+  }
 }

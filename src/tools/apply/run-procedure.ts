@@ -74,6 +74,15 @@ function requireNoRescue(
     });
 }
 
+/** The old secret or CA still works, and nothing else shows that. */
+function remindOfRotation({ name }: Pick<Procedure, "name">, { folder, site }: ProcedureContext) {
+  const { rotation } = folder.record;
+  if (rotation === undefined || name === `rotate ${rotation.name}`) return;
+  site.say(
+    `The rotation of '${rotation.name}' has not ended. Afterwards run: dkv cluster rotate ${rotation.name} ${shellWord(folder.path)}`,
+  );
+}
+
 /** From then on, the folder begins no other cluster. */
 async function noteCluster({ folder, cluster, site }: ProcedureContext): Promise<void> {
   if (readFolder(folder.path).record.cluster === "begun" || !(await cluster.look()).isServing)
@@ -93,6 +102,7 @@ async function carryOut<Flags extends RunFlags>(
   const { site, flags, storedFolder } = context;
   const plan = await procedure.plan(context);
   const isEmpty = plan.steps.length === 0;
+  remindOfRotation(procedure, context);
   printPlan(plan, site);
   if (isEmpty) site.say("Nothing to do: the machines match the folder.");
   if (flags.dryRun === true) return;

@@ -3,6 +3,7 @@ import { X509Certificate } from "node:crypto";
 import * as fs from "node:fs";
 import { join } from "node:path";
 import { readFolder, storeFolder } from "../../../src/tools/apply/folder/folder-store.ts";
+import { MATCH_FOLDER } from "../../../src/tools/apply/match-folder.ts";
 import {
   Bench,
   HOSTS,
@@ -14,6 +15,7 @@ import {
   removeBenches,
 } from "./bench.ts";
 import { emptyMachine, FATAL_SETTING } from "./model.ts";
+import { ModelSite } from "./model-site.ts";
 
 let serving: Bench;
 let bench: Bench;
@@ -49,6 +51,16 @@ async function expectRefusal(
   const text = await expectEnd(bench.apply(flags), 2, ...parts);
   expect([filesOf(), bench.world.stops]).toEqual([before, []]);
   return text;
+}
+
+/** `meanwhile` happens between the question and its answer. */
+function siteWithDelay(meanwhile: () => void): ModelSite {
+  const site = new ModelSite(bench.world, bench.programs);
+  site.ask = () => {
+    meanwhile();
+    return Promise.resolve(true);
+  };
+  return site;
 }
 
 function lose(...hosts: string[]): void {
@@ -174,6 +186,22 @@ describe("cluster apply refuses", () => {
     await expectRefusal({ package: packageOf("0.10.0") }, "format 10", "0.11.0 or later");
   });
 
+  test("to install a package if the format has risen while the operator read the plan", async () => {
+    const site = siteWithDelay(() => {
+      for (const host of HOSTS) machine(host).services["dkv"]!.data!.format = 11;
+    });
+    for (const host of HOSTS) machine(host).services["dkv"]!.data!.format = 10;
+    await expectEnd(bench.run(MATCH_FOLDER, { package: packageOf(OLD) }, site), 1, "format 11");
+    expect(HOSTS.map((host) => machine(host).version)).toEqual([NEW, NEW, NEW]);
+  });
+
+  test("a folder that was edited while the operator read the plan", async () => {
+    bench.set("maxclients", "500");
+    const site = siteWithDelay(() => bench.set("maxclients", "600"));
+    await expectEnd(bench.run(MATCH_FOLDER, {}, site), 2, "has changed since");
+    expect(bench.world.stops).toEqual([]);
+  });
+
   test("a file that is no package", async () => {
     await expectRefusal({ package: join(bench.path, "password") }, "no .deb");
     const cutShort = join(bench.path, "short.deb");
@@ -238,6 +266,7 @@ describe("cluster apply refuses", () => {
       /db2\/dkv.conf:\d+: .*secret.conf/,
     ],
     ["db3/secrets.conf", (text: string) => `${text}hunter2\n`, /db3\/secrets.conf:7: /],
+    ["db3/secrets.conf", (text: string) => `${text}hunter2 # new\n`, /db3\/secrets.conf:7: /],
     [
       "db3/zoo.cfg",
       (text: string) => text.replace("=500", "=500 # ms"),

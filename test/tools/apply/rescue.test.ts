@@ -24,6 +24,16 @@ const intact = () => undefined;
 const loseTwo = (bench: Bench) => lose(bench, "db2", "db3");
 const loseAll = (bench: Bench) => lose(bench, ...HOSTS);
 
+function loseOneAndData(bench: Bench): void {
+  lose(bench, "db2");
+  bench.world.machines["db3"]!.services["dkv"]!.data = undefined;
+}
+
+function mixClusters(bench: Bench): void {
+  lose(bench, "db3");
+  dataOn(bench, "db2")!.history = "another";
+}
+
 test.each<[Partial<ApplyFlags>, string, (bench: Bench) => unknown]>([
   [{ replace: ["db2"] }, "db2 still answers as a member", intact],
   [{ replace: ["db2=db4"] }, "db2 still answers as a member", intact],
@@ -34,6 +44,8 @@ test.each<[Partial<ApplyFlags>, string, (bench: Bench) => unknown]>([
   [{ replace: ["db2", "db2=db4"] }, "names a machine twice", intact],
   [{ replace: ["db2"] }, "no majority of ZooKeeper", loseTwo],
   [{ replace: ["db2", "db3"] }, "no majority of ZooKeeper", loseTwo],
+  [{ replace: ["db2"] }, "db3 lost data, too", loseOneAndData],
+  [{ from: ["db1", "db2"] }, "data of different clusters", mixClusters],
   [{ from: ["db1"] }, "a majority still answers", intact],
   [{ from: ["db1"] }, "a majority still answers", (bench) => lose(bench, "db2")],
   [{ from: ["db2"] }, "db2 has no data of a replica set", loseTwo],
@@ -78,6 +90,33 @@ test("--undo-flush refuses while the backup may lack the flush", async () => {
   site.openCluster = () => ({ ...cluster, save: async () => ["db1 answers: ERR"] });
   const { exitCode, text } = await bench.run(UNDO_FLUSH, { undoFlush: true }, site);
   expect([exitCode, text]).toEqual([2, expect.stringContaining("may lack the flush: db1")]);
+});
+
+test("no rescue stops a running node of another cluster", async () => {
+  const other = serving.copy();
+  const { world } = other;
+  const staging = Object.assign(Bench.afterInit({ backupTo: "/var/backups/dkv/staging" }), {
+    world,
+  });
+  const refused = [await apply(staging, { restore: true, source: BACKUP })];
+  expect(world.stops).toEqual([]);
+
+  const stranger = (await Bench.serving()).world.machines["db2"]!;
+  for (const flags of [{ replace: ["db2"] }, { from: ["db1"] }]) {
+    const bench = serving.copy();
+    if (flags.from) loseTwo(bench);
+    bench.world.machines["db2"] = structuredClone(stranger);
+    refused.push(await apply(bench, flags));
+  }
+  for (const { exitCode, text } of refused)
+    expect([exitCode, text]).toEqual([2, expect.stringContaining("a node of another cluster")]);
+
+  for (const { services } of Object.values(world.machines))
+    for (const service of Object.values(services))
+      Object.assign(service, { activity: "stopped", isEnabled: false });
+  staging.pass(1);
+  const { exitCode, text } = await apply(staging, { restore: true, source: BACKUP });
+  expect(exitCode, text).toBe(0);
 });
 
 test("--restore needs a dkv that can fetch beside the data", async () => {

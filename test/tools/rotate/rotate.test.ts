@@ -5,6 +5,7 @@ import * as fs from "node:fs";
 import { join } from "node:path";
 import { readFolder } from "../../../src/tools/apply/folder/folder-store.ts";
 import { withDirective } from "../../../src/tools/apply/folder/settings-text.ts";
+import type { ApplyFlags } from "../../../src/tools/apply/procedure.ts";
 import type { RotateFlags } from "../../../src/tools/rotate/rotation.ts";
 import { removeCertificates, TestAuthority } from "../../support/certificates.ts";
 import {
@@ -17,7 +18,8 @@ import {
   removeBenches,
 } from "../apply/bench.ts";
 import { emptyMachine } from "../apply/model.ts";
-import { ModelSite } from "../apply/model-site.ts";
+import { KilledError, ModelSite } from "../apply/model-site.ts";
+import { lose, loseName, write } from "../apply/rescue-scenarios.ts";
 import { credentialsOf, rotate, rotation, servingWithClients } from "./scenarios.ts";
 
 const TEST_MS = 300_000;
@@ -74,6 +76,40 @@ test.each([
   TEST_MS,
 );
 
+const RESCUES: Readonly<Record<string, (bench: Bench) => Partial<ApplyFlags>>> = {
+  "--replace": (bench) => ({ replace: [loseName(bench, "db3", "db4")] }),
+  "--from"(bench) {
+    lose(bench, "db1", "db2");
+    return { from: ["db3"] };
+  },
+  "--restore": () => ({ restore: true }),
+};
+
+test.each([
+  ["--replace", "secret"],
+  ["--from", "backup-key"],
+  ["--restore", "password"],
+])(
+  "%s works in the second round of a rotation of %s, which then continues",
+  async (option, name) => {
+    const bench = await servingWithClients();
+    write(bench, 100);
+    const site = new ModelSite(bench.world, bench.programs);
+    site.say = (line) => {
+      if (!/^\[.*db2: write/.test(line)) return;
+      if (readFolder(bench.path).record.rotation?.round === 2) throw new KilledError();
+    };
+    expect((await bench.run(rotation(name), {}, site)).exitCode).toBeUndefined();
+    bench.pass(10);
+    const flags = RESCUES[option]!(bench);
+    const { exitCode, text } = await bench.apply({ package: packageOf(NEW), ...flags });
+    expect(exitCode, text).toBe(0);
+    await rotate(bench, name);
+    expect((await bench.apply()).text).toContain("Nothing to do");
+  },
+  TEST_MS,
+);
+
 test("a rotation refuses nodes of 0.12.0, and apply refuses such a package until its end", async () => {
   const old = await servingWithClients({ tls: true }, "0.12.0");
   for (const name of ["password", "secret", "backup-key", "certificates", "ca"])
@@ -94,6 +130,7 @@ test("a rotation waits for --finish, and lets no other one begin", async () => {
   const waiting = readFolder(bench.path).files;
   expect(await rotate(bench, "password")).toMatch(words);
   expect(readFolder(bench.path).files).toEqual(waiting);
+  expect((await bench.apply()).text).toMatch(/has not ended.*dkv cluster rotate password/);
 });
 
 test("an old copy of the folder takes no secret back", async () => {
@@ -103,6 +140,8 @@ test("an old copy of the folder takes no secret back", async () => {
   await rotate(bench, "secret");
   stale.world = bench.world;
   await expectRefusal(stale, "secret", "another secret than the running nodes");
+  write(stale, 100);
+  expect((await stale.apply({ restore: true })).text).toContain("another secret than the running");
 });
 
 test("a rotation refuses a folder that the nodes do not run", async () => {
@@ -119,6 +158,16 @@ test("a rotation refuses a folder that the nodes do not run", async () => {
   const text = withDirective(loaded!.files["secrets.conf"]!, "requirepass", "by CONFIG SET");
   loaded!.files = { ...loaded!.files, "secrets.conf": text };
   await expectRefusal(bench, "password", "db2 has another requirepass in force");
+});
+
+test("a rotation replaces no key or second password of the operator's", async () => {
+  const bench = await servingWithClients();
+  const stale = bench.copy();
+  stale.edit("backup.key", () => `${"0".repeat(64)}\n`);
+  await expectRefusal(stale, "backup-key", "backup.key differs from");
+  setSecret(bench, "requirepass-also", "by hand");
+  await bench.apply();
+  await expectRefusal(bench, "password", "would replace this requirepass-also");
 });
 
 test("a round does not end while a node has not taken it", async () => {

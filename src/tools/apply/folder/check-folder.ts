@@ -25,8 +25,10 @@ function refuse(problem: string): never {
 
 function checkDirectives({ settings }: MachineFolder): void {
   settings.requireReadable();
-  // A stray line may be a pasted secret, so it is not shown.
-  const stray = settings.lines.find(({ name, args }) => args.length === 0 && !lookUp(name));
+  // A stray line may be a pasted secret, also with a comment, so it is not shown.
+  const stray = settings.lines.find(
+    ({ name, args: [first = "#"] }) => first.startsWith("#") && !lookUp(name),
+  );
   if (stray !== undefined) refuse(`${stray.place}: this line is no directive`);
   try {
     Config.of(settings.lines);

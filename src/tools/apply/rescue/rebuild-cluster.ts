@@ -22,7 +22,7 @@ import type {
   ProcedurePlan,
   Step,
 } from "../procedure.ts";
-import { requireOwnMachine } from "../refusals.ts";
+import { requireNoOtherCluster, requireOwnMachine } from "../refusals.ts";
 import { waitUntil } from "../waiting.ts";
 import { replacementsOf, requireMachine, withNewNames, withZookeeperPath } from "./folder-edits.ts";
 import { forgetSteps, formerAddresses } from "./replace-machines.ts";
@@ -237,6 +237,7 @@ async function plan(given: Context): Promise<ProcedurePlan> {
   const { unfinished: earlier } = storedFolder.record;
   for (const { host } of given.folder.machines)
     requireProgram(given, host, given.states.get(host)!);
+  requireNoOtherCluster(given);
   if (isRecovered(given, options)) {
     const lost = given.folder.machines.filter(({ host }) => earlier!.cleared!.includes(host));
     return { notes: ["The metadata is rebuilt already."], steps: joinSteps(given, lost, earlier!) };

@@ -20,7 +20,7 @@ import type {
   ProcedurePlan,
   Step,
 } from "../procedure.ts";
-import { requireOwnMachine, requireSameSecrets } from "../refusals.ts";
+import { requireNoOtherCluster, requireOwnMachine, requireSameSecrets } from "../refusals.ts";
 import { observeAll, rollSteps } from "../rolling.ts";
 import { waitUntil } from "../waiting.ts";
 import { replacementsOf, withNewNames } from "./folder-edits.ts";
@@ -203,6 +203,7 @@ async function plan(context: Context): Promise<ProcedurePlan> {
     return { notes: [`${hostsText(fresh)} took that place already.`], steps: [] };
   for (const { host } of folder.machines) requireProgram(context, host, context.states.get(host)!);
   requireRest(context, rest);
+  requireNoOtherCluster(context);
   const uncleared = fresh.filter(({ host }) => !(isContinued && earlier.cleared?.includes(host)));
   if (uncleared.length > 0) await requireReplaceable(context, rest);
 

@@ -23,6 +23,7 @@ import type {
   ProcedurePlan,
   Step,
 } from "../procedure.ts";
+import { requireNoOtherCluster, requireSameSecrets } from "../refusals.ts";
 import { withNewNames, withZookeeperPath } from "./folder-edits.ts";
 import {
   asideSteps,
@@ -325,6 +326,8 @@ function notesOf(context: Context, restore: RestorePlan): string[] {
 async function plan(given: ProcedureContext<ApplyFlags>): Promise<ProcedurePlan> {
   const { folder: named, flags, states } = given;
   for (const { host } of named.machines) requireProgram(given, host, states.get(host)!);
+  requireNoOtherCluster(given);
+  requireSameSecrets(given);
   const source = sourceOf(given);
   const described = await describeAll(given, named.machinesWith("node"), "before");
   const earlier = unfinishedRestore({ ...given, source, described });
