@@ -8,11 +8,18 @@ import type { Scenario } from "./scenarios.ts";
 const gatewayOn = ({ world }: Bench, host: string) => world.machines[host]!.services["dkv-gateway"];
 const serving = () => Bench.serving(NEW, { gateways: APP_HOSTS });
 
+/** A gateway counts no ticks, so only a new start removes this mark. */
+function markGateways(bench: Bench): void {
+  for (const host of APP_HOSTS) gatewayOn(bench, host)!.ticks = 1;
+}
+
 const AFTER_RESCUE = {
-  verify({ path, world }: Bench) {
-    const addresses = readFolder(path).folders.map(({ settings }) => settings.get("zookeeper"));
+  verify(bench: Bench) {
+    const addresses = readFolder(bench.path).folders.map(({ settings }) =>
+      settings.get("zookeeper"),
+    );
     expect(new Set(addresses).size).toBe(1);
-    expect(world.stops).toEqual(expect.arrayContaining(["app1 dkv-gateway", "app2 dkv-gateway"]));
+    expect(APP_HOSTS.map((host) => gatewayOn(bench, host)!.ticks)).toEqual([0, 0]);
   },
   begins: ["ensemble"],
   isEmergency: true,
@@ -57,6 +64,7 @@ export const GATEWAY_SCENARIOS: readonly Scenario[] = [
     name: "gateways, when two machines are lost and one gets another name",
     prepare: serving,
     occasion(bench, round) {
+      markGateways(bench);
       lose(bench, "db1");
       const replace = [loseName(bench, `db${2 * round}`, `db${2 * round + 2}`)];
       return { from: ["db3"], replace, package: packageOf(NEW) };
@@ -69,6 +77,7 @@ export const GATEWAY_SCENARIOS: readonly Scenario[] = [
     occasion(bench) {
       const { history } = dataOn(bench, "db1")!;
       bench.world.backups[BACKUP] = [{ history, from: 1, until: 100 }];
+      markGateways(bench);
       lose(bench, ...HOSTS);
       return { restore: true, package: packageOf(NEW) };
     },
