@@ -285,6 +285,18 @@ export const CASES: Readonly<Record<string, Case>> = {
     assert.match(await lab.follow(add), /Nothing to do/);
   },
 
+  async Gateways(lab, [add, drop]) {
+    const onMachine = (line: string) => line.replace("app1", "db4");
+    await lab.machines.boot(["db4"]);
+    await twice(lab, async (carryOut) => {
+      await lab.planned(() => carryOut(add, onMachine));
+      await lab.machines.run("db4", "systemctl is-active dkv-gateway");
+      assert.match(await lab.cli("-h db1 INFO dkv"), /cluster_gateways:1/);
+      await lab.planned(() => carryOut(drop, onMachine));
+      await lab.machines.run("db4", "! systemctl is-active dkv-gateway");
+    });
+  },
+
   async "Without SSH"(lab, [before, update, after]) {
     lab.edit("db2", "dkv.conf", (text) => `${text}maxclients 4321\n`);
     await lab.run("scp -r dist/dkv.deb dkv-cluster/db2 db2:");

@@ -61,8 +61,9 @@ describe("docs/production.md", () => {
       if (command.name() !== "rotate") return [];
       return `${command.args[0]}${command.opts()["finish"] ? " --finish" : ""}`;
     });
+    // A pause that only some folders need is on the page of gateways.
     const rotations = ROTATIONS.flatMap(({ name, pause }) =>
-      pause === undefined ? name : [name, `${name} --finish`],
+      pause === undefined || pause.isNeeded !== undefined ? name : [name, `${name} --finish`],
     );
     expect(new Set(named)).toEqual(new Set([...PROCEDURES.map(({ name }) => name), ...rotations]));
   });

@@ -88,6 +88,7 @@ export const PARTS: Readonly<Record<string, readonly Trial[]>> = {
   replace: [setUp, "Two machines are lost", "Replace a machine"],
   // After a restore the backup has several histories.
   restore: [setUp, "Restore a point in time", "Undo a FLUSHALL", "All machines are lost"],
+  gateways: [setUp, "Gateways"],
   grow: [setUp, "Staging", "More machines"],
 };
 

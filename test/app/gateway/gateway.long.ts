@@ -278,10 +278,13 @@ test("large values pass, beside many clients and one that reads nothing", async 
 test("a gateway that stops answers the commands that are on their way, and a dead one leaves nothing", async () => {
   const node = await primary();
   const client = await connect(first);
-  const script = "local n = 0 for i = 1, 3e6 do n = n + i end return redis.call('incr', 'slow')";
-  client.send(Buffer.concat([encodeRequest(["PING"]), encodeRequest(["EVAL", script, "0"])]));
+  await node.ask("CLIENT", "PAUSE", "60000", "WRITE");
+  client.send(Buffer.concat([encodeRequest(["PING"]), encodeRequest(["INCR", "slow"])]));
   await nextValue(client);
   first.signal("SIGTERM");
+  await until("its port is closed", async () => (await first.ask("PING")) === undefined);
+  expect(await node.ask("GET", "slow")).toBeNull();
+  await node.ask("CLIENT", "UNPAUSE");
   expect(await nextValue(client)).toBe(1);
   expect(await first.exited()).toBe(0);
   await second.kill();

@@ -1,6 +1,6 @@
 /** Causes in the data of a set of three: empty, corrupt and older directories, and older metadata. */
 import { expect } from "bun:test";
-import { cpSync, rmSync } from "node:fs";
+import { cpSync, readdirSync, rmSync } from "node:fs";
 import { type ClusterProcess, until } from "../../support/dkv-cluster.ts";
 import { runTool } from "../../support/tool.ts";
 import type { Cause } from "../harness.ts";
@@ -32,6 +32,12 @@ async function restartEmpty(node: ClusterProcess): Promise<void> {
   await node.stop();
   rmSync(node.directory, { recursive: true });
   node.launch();
+}
+
+/** A node keeps its recent log for receipts. An empty node needs a copy only once the first file has gone. */
+async function untilLogIsCut({ directory }: ClusterProcess): Promise<void> {
+  const hasFirst = () => readdirSync(`${directory}/wal`).some((name) => /^0*1\./.test(name));
+  await until("the first file of the log is deleted", async () => !hasFirst());
 }
 
 async function recover(site: Site): Promise<void> {
@@ -111,6 +117,7 @@ export const CAUSES: readonly Cause<Site>[] = [
       const [writer, replica] = await site.roles();
       await fill(writer, 20);
       await compact(writer);
+      await untilLogIsCut(writer);
       await configure(writer, "cluster-checkpoint-rate", "256kb");
       await restartEmpty(replica);
       return { at: writer, remedy: () => configure(writer, "cluster-checkpoint-rate", "64mb") };
