@@ -135,7 +135,6 @@ export const CLUSTER_BUGS: readonly ClusterBug[] = [
   },
   {
     name: "replies do not wait for the commit",
-    seed: 26,
     file: "src/server/outbox.ts",
     correct: "const isSure = tag <= passed.committed && round <= passed.confirmed;",
     wrong: "const isSure = round <= passed.confirmed;",
