@@ -304,7 +304,6 @@ export const CLUSTER_BUGS: readonly ClusterBug[] = [
   },
   {
     name: "writes that have waited for a move wait for ever",
-    seed: 3,
     file: "src/cluster/resharding/source-move-driver.ts",
     correct: "brakes.splice(brakes.indexOf(brake), 1);\n    brake.release();",
     wrong:
