@@ -1,6 +1,6 @@
 /** JSON documents and Bloom filters are types like the others: in the generic commands, and on each way in and out. */
 
-import { afterAll, beforeAll, beforeEach, expect, setDefaultTimeout, test } from "bun:test";
+import { afterAll, beforeAll, beforeEach, expect, setDefaultTimeout, spyOn, test } from "bun:test";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -9,6 +9,7 @@ import { Refusal } from "../../src/base/reply-errors.ts";
 import { crc64 } from "../../src/rdb/crc64.ts";
 import { moduleIdOf } from "../../src/rdb/foreign-values.ts";
 import { footerOf } from "../../src/rdb/rdb-writer.ts";
+import { Log } from "../../src/wal/log.ts";
 import { string } from "../commands/dump/old-encodings.ts";
 import { ManagedDkv, runDkv } from "../support/managed-dkv.ts";
 import { askValue, encodeRequest, nextValue, RawConnection } from "../support/raw-connection.ts";
@@ -162,7 +163,10 @@ test("rules name both categories, and the path of JSON.MGET is no key", async ()
 });
 
 test("each command that creates such a key asks the gate before its first record", async () => {
+  // The directory keeps the first format, as one of an older version.
+  const raise = spyOn(Log.prototype, "raiseFormat").mockReturnValue(undefined);
   const node = await new StartingNode(imageOf({})).start();
+  raise.mockRestore();
   const { log } = node.server.context.store;
   log.refusalOfFormat = (format) => (format < MODULES_FORMAT ? undefined : new Refusal("ERR old"));
   const ask = await connect(node.port);

@@ -286,7 +286,7 @@ export const CLUSTER_BUGS: readonly ClusterBug[] = [
   },
   {
     name: "a move's last piece is the first one that is read after the freeze",
-    seed: 9,
+    seed: 19,
     file: "src/cluster/resharding/piece-reader.ts",
     correct:
       "const isLast = end.index >= (this.#options.frozenIndex() ?? Number.POSITIVE_INFINITY);",
@@ -296,7 +296,7 @@ export const CLUSTER_BUGS: readonly ClusterBug[] = [
   },
   {
     name: "a window of pieces that is lost is not sent again",
-    seed: 25,
+    seed: 10,
     file: "src/cluster/resharding/source-move.ts",
     correct: "if (isLost) this.#sentCount = this.#rampBytes = 0;",
     wrong: "if (isLost) this.#rampBytes = 0;",
