@@ -19,16 +19,28 @@ const CHECKS = [
   },
 ];
 
-/** REQUIRES: installPackages({ dev: true }). Starts every check at once; `names`: those that failed. */
+/** Of a failed check's output, so much is repeated after the tests. */
+const REPEATED_CHARACTERS = 6000;
+
+async function runCheck({ name, script, args }) {
+  const options = { cwd: ROOT, stdio: ["ignore", "pipe", "pipe"] };
+  const child = spawn(process.execPath, [join(ROOT, script), ...args], options);
+  let tail = "";
+  for (const stream of [child.stdout, child.stderr])
+    stream.setEncoding("utf8").on("data", (text) => {
+      process.stderr.write(text);
+      tail = (tail + text).slice(-REPEATED_CHARACTERS);
+    });
+  const [code, signal] = await once(child, "close");
+  if (code === 0) return [];
+  say(`dkv: check failed: ${name}`);
+  return [`${tail}\ncheck failed: ${name}, with ${signal ?? `status ${code}`}`];
+}
+
+/** REQUIRES: installPackages({ dev: true }). Starts every check at once; `lines`: the end of each failed one's output. */
 export async function runChecks() {
-  const ends = CHECKS.map(({ script, args }) => {
-    const words = [join(ROOT, script), ...args];
-    return once(spawn(process.execPath, words, { cwd: ROOT, stdio: ["ignore", 2, 2] }), "close");
-  });
-  const results = await Promise.all(ends);
-  const names = CHECKS.filter((_, at) => results[at][0] !== 0).map(({ name }) => name);
-  for (const name of names) say(`dkv: check failed: ${name}`);
-  return { passed: CHECKS.length - names.length, failed: names.length, names };
+  const lines = (await Promise.all(CHECKS.map(runCheck))).flat();
+  return { passed: CHECKS.length - lines.length, failed: lines.length, lines };
 }
 
 if (process.argv[1] === fileURLToPath(import.meta.url)) {

@@ -174,7 +174,7 @@ async function runTests(plan, checking) {
 
 const plan = readPlan(process.argv.slice(2), USAGE);
 installPackages({ dev: true });
-const checking = plan.hasChecks ? runChecks() : { passed: 0, failed: 0, names: [] };
+const checking = plan.hasChecks ? runChecks() : { passed: 0, failed: 0, lines: [] };
 const tests = await runTests(plan, checking);
 const checks = await checking;
 const missing = process.env.CI === "true" ? tests.absent : [];
@@ -184,6 +184,6 @@ const failed = checks.failed + tests.failed + missing.length;
 for (const line of tests.lines) process.stdout.write(`${line}\n`);
 for (const { program, debian } of missing)
   process.stdout.write(`missing: ${program} (Debian: ${debian}), which tests need\n`);
-for (const name of checks.names) process.stdout.write(`check failed: ${name}; see the top\n`);
+for (const line of checks.lines) process.stdout.write(`${line}\n`);
 process.stdout.write(`${checks.passed + tests.passed} passed, ${failed} failed\n`);
 process.exitCode = failed > 0 || noneRan ? 1 : 0;

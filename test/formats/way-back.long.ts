@@ -119,9 +119,11 @@ test("an upgrade can be taken back until it is finalized, and the old release th
   expect(await replica.ask("FINALIZE")).toContain("is for the primary");
   await replica.kill();
   expect((await tool("finalize", "--yes")).stderr).toContain(`:${replica.port}) is down`);
-  await until("the node has failed", async () =>
-    `${await writer.askMap("NODES")}`.includes("fail"),
-  );
+  // A node that was killed and started again also fails for a moment, when its former session ends.
+  await until("only that node has failed", async () => {
+    const failed = `${await writer.askMap("NODES")}`.match(/^.*fail.*$/gm) ?? [];
+    return failed.length === 1 && failed[0]!.includes(`:${replica.port}@`);
+  });
   expect(await writer.ask("FINALIZE")).toContain(`:${replica.port} is down`);
   await change([replica], "new");
   expect(await tool("finalize")).toMatchObject({ exitCode: 2 });

@@ -16,7 +16,7 @@ import type { ReplyValue } from "../../support/raw-connection.ts";
 const UNSENT = /^(shutdown|replicaof|slaveof|cluster\|(failover|forget|leave|mode|recover|reset))$/;
 /** The reply describes the process or the connection that gives it, or a moment. Only its kind is compared. */
 const OF_PROCESS =
-  /^(info|role|hello|time|lastsave|client\|(id|info|list)|acl\|(genpass|log)|cluster\|.*|memory\|(stats|doctor|malloc-stats)|latency\|.*|slowlog\|.*|ft\.info|ts\.(in|de)crby|object\|idletime)$/;
+  /^(info|role|hello|time|lastsave|wait|waitaof|client\|(id|info|list)|acl\|(genpass|log)|cluster\|.*|memory\|(stats|doctor|malloc-stats)|latency\|.*|slowlog\|.*|ft\.info|ts\.(in|de)crby|object\|idletime)$/;
 /** The work of operators, which only a node does. */
 const OF_OPERATORS = /^cluster\|(abort|drain|join|move|moves|rebalance)$/;
 const [KEY, OTHER_KEY] = ["{t}key", "{t}other"];

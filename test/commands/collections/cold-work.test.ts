@@ -3,6 +3,7 @@ import { expect, spyOn, test } from "bun:test";
 import { BlockBuffer } from "../../../src/lsm/keys/block-buffer.ts";
 import { Lsm } from "../../../src/lsm/lsm.ts";
 import { imageOf, StartingNode } from "../../migration/load/starting-node.ts";
+import { until } from "../../support/dkv-cluster.ts";
 import { RawConnection } from "../../support/raw-connection.ts";
 import { askLast, times } from "../series/series-node.ts";
 
@@ -15,6 +16,8 @@ async function coldNode(lines: string[]) {
     ...lines,
     ...times(200, () => `SET filler ${"x".repeat(30_000)}; DEL filler`),
   );
+  const { segments } = node.server.context.store.caches;
+  await until("the flushes end", async () => !segments.isFlushing);
   return {
     ask: (...more: string[]) => askLast(client, ...more),
     async [Symbol.asyncDispose]() {
