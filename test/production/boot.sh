@@ -56,8 +56,9 @@ if [ ! -e /var/prepared ]; then
   done > /var/lib/dpkg/status
   echo force-unsafe-io > /etc/dpkg/dpkg.cfg.d/unsafe-io
   mkdir -p /etc/systemd/system.conf.d
-  printf '[Manager]\nDefaultEnvironment="JAVA_TOOL_OPTIONS=%s"\n' \
-    '-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:-UsePerfData -Xshare:auto' > /etc/systemd/system.conf.d/java.conf
+  printf '[Manager]\nDefaultEnvironment="JAVA_TOOL_OPTIONS=%s" %s\n' \
+    '-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:-UsePerfData -Xshare:auto' \
+    'DKV_ENGINE_WARM_UP_MS=0 BUN_JSC_useFTLJIT=0' > /etc/systemd/system.conf.d/compilers.conf
 
   useradd --system --home-dir /run/sshd --shell /usr/sbin/nologin sshd || [ $? = 9 ]
   useradd --create-home --shell /bin/bash --password '*' deploy

@@ -9,8 +9,8 @@ import * as fs from "node:fs";
 import { join } from "node:path";
 import { Redis } from "ioredis";
 
-const WRITE_PAUSE_MS = 100;
-const LOGIN_PAUSE_MS = 250;
+const WRITE_PAUSE_MS = 200;
+const LOGIN_PAUSE_MS = 400;
 const COMMAND_MS_MAX = 30_000;
 const PROGRESS_MS_MAX = 300_000;
 const PROGRESS_WRITES = 20;
