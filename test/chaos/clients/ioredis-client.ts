@@ -12,7 +12,10 @@ export class IoredisClient implements ClusterClient {
 
   constructor(client: Redis | Cluster) {
     this.#client = client;
-    client.on("error", () => undefined);
+    // ioredis only reports a SELECT that fails while it connects, as with BUSY, and then uses database 0. It does so with Redis, too.
+    client.on("error", (error: Error & { command?: { name: string } }) => {
+      if (error.command?.name === "select") client.disconnect(true);
+    });
   }
 
   call([name, ...rest]: readonly string[], notes: CallNotes): Promise<ReplyValue> {
