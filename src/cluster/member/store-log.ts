@@ -28,7 +28,7 @@ import type {
 
 /** A copy keeps so many files of log, or its own size if that is more. Each stays open, and a start reads them. */
 const COPY_FILES = 256;
-/** Any member may be the next writer, and be asked for receipts: after a floor of up to 5 s, and a doubt of up to 30 s. */
+/** Any member may be the next writer, and be asked for receipts: after a floor of up to 10 s, and a doubt of up to 30 s. */
 const RECEIPTS_KEPT_MS = 40_000;
 const ROOM_LOOK_MS = 100;
 

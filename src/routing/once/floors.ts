@@ -2,7 +2,7 @@
  * Knows for each replica set where a search for receipts may begin: at a *floor*, a frame that its writer had closed before the
  * commands were sent. An old floor is as right as a new one, but its search is longer, and its frames may be deleted.
  *
- * A writer is asked for its floor each second while it gets writes from here, and otherwise in turn, one writer a second.
+ * A writer is asked for its floor each second while it gets writes from here, and otherwise in turn: after 5 to 10 s.
  * A floor counts only in its epoch: after a TAKEOVER the next epoch may begin below it.
  */
 import type { Clock, Timer } from "../../base/clock.ts";
@@ -14,7 +14,9 @@ import { decodeFloor, type ToldFloor } from "./outcome-messages.ts";
 
 const ASK_MS = 1000;
 const IDLE_ASK_MS = 5000;
-const NEVER = Number.NEGATIVE_INFINITY;
+/** The members keep their log for this time and that of a doubt (cluster/member/store-log.ts). A question ends a link's rest. */
+const FLOOR_AGE_MS_MAX = 10_000;
+const NEVER = Number.MIN_SAFE_INTEGER;
 
 /** What the commands that are sent to a set now have in common. See OutcomeQuestion. */
 export interface ReceiptTerms {
@@ -107,13 +109,12 @@ export class Floors {
     const { clock, topology } = this.#parts;
     const { sets } = topology.value;
     const dueMs = clock.monotonicMs() - IDLE_ASK_MS;
-    let next: [TopologySet, SetFloor] | undefined;
-    for (const set of sets) {
-      const floor = this.#floorOf(set.id);
-      if (floor.toldMs > dueMs || floor.isAsked || set.writer === undefined) continue;
-      if (next === undefined || floor.askedMs < next[1].askedMs) next = [set, floor];
-    }
-    if (next !== undefined) this.#ask(...next);
+    const due = sets
+      .map((set) => ({ set, floor: this.#floorOf(set.id) }))
+      .filter(({ set, floor }) => floor.toldMs <= dueMs && !floor.isAsked && set.writer)
+      .sort((a, b) => a.floor.askedMs - b.floor.askedMs);
+    const count = Math.ceil((sets.length * ASK_MS) / FLOOR_AGE_MS_MAX);
+    for (const { set, floor } of due.slice(0, count)) this.#ask(set, floor);
     if (this.#floors.size === sets.length) return;
     for (const id of this.#floors.keys())
       if (!sets.some((set) => set.id === id)) this.#floors.delete(id);
