@@ -127,6 +127,7 @@ export class Server {
   readonly #readAnswers: ReadAnswers | undefined;
   readonly #mesh: MessageMesh | undefined;
   readonly #fences = new Fences(() => this.#context.store.log.epoch);
+  readonly #keptReplies = { bytes: 0 };
   readonly #outcomes: OutcomeSearch;
   /** Executes units that routing sends to this node itself. */
   #loopback: PeerLink | undefined = undefined;
@@ -457,6 +458,7 @@ export class Server {
       host: this.#host,
       server: this.#context,
       fences: this.#fences,
+      kept: this.#keptReplies,
       outcomes: this.#outcomes,
       nextId: () => this.#nextId++,
     });

@@ -71,7 +71,7 @@ class Search {
     this.answered = fields.answered;
     this.#wanted = new Set(fields.question.numbers);
     this.next = fields.span.first;
-    this.hasReceipts = fields.question.floor > 0;
+    this.hasReceipts = fields.question.floor > 0 || fields.span.first > fields.span.last;
   }
 
   get isDone(): boolean {
@@ -200,10 +200,14 @@ function unlessOfDisk(error: unknown): undefined {
 /** Returns undefined if the log does not know the epoch. REQUIRES: the commands are fenced. */
 function spanOf({ log, hold }: Store, { epoch, floor }: OutcomeQuestion): Span | undefined {
   const runs = log.epochRuns;
-  const at = runs.findLastIndex((run) => run.epoch === epoch);
-  if (at < 0) return undefined;
-  const first = Math.max(runs[at]!.first, floor + 1);
-  const next = runs[at + 1];
+  const at = runs.findLastIndex((run) => run.epoch <= epoch);
+  const [run, next] = [runs[at], runs[at + 1]];
+  if (run?.epoch !== epoch) {
+    // Its writer was lost before any frame was copied. But frames of forgotten epochs count as epoch 0.
+    const isSkipped = run !== undefined && run.epoch > 0 && next !== undefined;
+    return isSkipped ? { first: next.first, last: next.first - 1, final: next.first } : undefined;
+  }
+  const first = Math.max(run.first, floor + 1);
   if (next !== undefined) return { first, last: next.first - 1, final: next.first };
   // The open frame has only the records of a held unit, which passes the fences before it ends.
   const last = hold.isTaken ? log.openIndex - 1 : log.newestIndex;

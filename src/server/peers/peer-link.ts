@@ -30,10 +30,10 @@ import { decodeQuestion, encodeAnswer, encodeFloor } from "../../routing/once/ou
 import { isTicket } from "../../routing/wait-messages.ts";
 import type { Session } from "../session/session.ts";
 import type { SessionHost } from "../session/session-state.ts";
-import type { Fences } from "./fences.ts";
 import type { OutcomeSearch } from "./outcome-search.ts";
 import { PeerSession } from "./peer-session.ts";
 import { PeerWaits } from "./peer-waits.ts";
+import type { ReceiptParts } from "./session-receipts.ts";
 
 /** Most sessions that are kept for later units. */
 const IDLE_MAX = 256;
@@ -57,10 +57,9 @@ interface PeerWatch {
   peer: PeerSession | undefined;
 }
 
-export interface PeerLinkParts {
+export interface PeerLinkParts extends ReceiptParts {
   readonly host: SessionHost;
   readonly server: ServerContext;
-  readonly fences: Fences;
   readonly outcomes: OutcomeSearch;
   nextId(): number;
 }
@@ -129,8 +128,8 @@ export class PeerLink {
     for (const peer of this.#reserved.splice(0)) this.#release(peer);
   }
 
-  get fences(): Fences {
-    return this.#parts.fences;
+  get receiptParts(): ReceiptParts {
+    return this.#parts;
   }
 
   /** Answers a question of routing/once/outcome-messages.ts. */

@@ -35,9 +35,8 @@ import {
 import { Session } from "../session/session.ts";
 import { SCARCE_READ_BYTES } from "../session/session-memory.ts";
 import type { SessionHost } from "../session/session-state.ts";
-import type { Fences } from "./fences.ts";
 import { type PeerReplies, PeerSocket, type ReplyLink } from "./peer-socket.ts";
-import { SessionReceipts } from "./session-receipts.ts";
+import { type ReceiptParts, SessionReceipts } from "./session-receipts.ts";
 
 /** Settled units are removed from the queue in groups of this size, unless it has run empty before. */
 const TRIM_UNITS = 1024;
@@ -118,7 +117,7 @@ export class PeerSession implements PeerReplies {
   constructor(
     id: number,
     host: SessionHost,
-    link: ReplyLink & { readonly creditBytes: number; readonly fences: Fences },
+    link: ReplyLink & { readonly creditBytes: number; readonly receiptParts: ReceiptParts },
     onIdle: (peer: PeerSession) => void,
   ) {
     this.#creditBytesMax = link.creditBytes;
@@ -126,7 +125,7 @@ export class PeerSession implements PeerReplies {
     this.#onIdle = onIdle;
     this.session = new Session(id, this.#socket, host, NO_USER);
     this.#ownAddress = this.session.address;
-    this.#receipts = new SessionReceipts(this.session, link.fences);
+    this.#receipts = new SessionReceipts(this.session, link.receiptParts);
     this.#routing.receipts = this.#receipts;
     this.session.routing = this.#routing;
     this.session.work.kind = "peer";
@@ -402,6 +401,7 @@ export class PeerSession implements PeerReplies {
     if (this.isEnded) return;
     this.isEnded = true;
     this.session.closer.close();
+    this.#receipts.close();
     this.session.context.server.watchedKeys.removeAll(this.session);
     while (!this.isIdle) this.#shift().settle(UNKNOWN);
     this.#onIdle(this);

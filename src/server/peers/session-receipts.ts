@@ -6,7 +6,7 @@
  *     GET a      no write follows: nothing is kept
  *
  * The first GET could not be sent again, since it would see the INCR. If the kept replies grow too long, the next write is deferred:
- * it comes again after they have arrived.
+ * it comes again after they have arrived. The same holds if the node keeps too many, as when the writes of many clients are paused.
  *
  * Hot: allocates nothing. The object is its own Receipt, and describes the current command.
  */
@@ -34,8 +34,18 @@ const IS_RUN = 1;
 const MAY_DEFER = 2;
 const TRIM_FIELDS = 1024 * FIELDS;
 
+/** For all sessions of a node. */
+const KEPT_BYTES_MAX = 4 * 1024 * 1024;
+
 const NO_BYTES: Buffer = Buffer.alloc(0);
 const MOVED = Buffer.from("-MOVED ");
+
+/** What the sessions of a node share. */
+export interface ReceiptParts {
+  readonly fences: Fences;
+  /** The memory of their kept replies. */
+  readonly kept: { bytes: number };
+}
 
 export class SessionReceipts implements PeerReceipts, Receipt {
   sender = 0;
@@ -48,6 +58,7 @@ export class SessionReceipts implements PeerReceipts, Receipt {
   earlierBytes = 0;
   readonly #client: RunningClient;
   readonly #fences: Fences;
+  readonly #kept: ReceiptParts["kept"];
   /** The numbered units that are not wholly answered are #queue[#head, #tail). */
   readonly #queue: number[] = [];
   #head = 0;
@@ -63,9 +74,10 @@ export class SessionReceipts implements PeerReceipts, Receipt {
   #isFull = false;
   #refusesRest = false;
 
-  constructor(client: RunningClient, fences: Fences) {
+  constructor(client: RunningClient, { fences, kept }: ReceiptParts) {
     this.#client = client;
     this.#fences = fences;
+    this.#kept = kept;
   }
 
   /** Whether the client's further units of this message need this session. */
@@ -77,6 +89,12 @@ export class SessionReceipts implements PeerReceipts, Receipt {
   reset(): void {
     this.number = this.#head = this.#tail = this.#addedCount = this.#answeredCount = 0;
     this.#isFull = this.#refusesRest = this.#isTurnedAway = false;
+    this.#dropEarlier();
+  }
+
+  /** Called when the session has ended. */
+  close(): void {
+    this.#isFull = true;
     this.#dropEarlier();
   }
 
@@ -146,8 +164,9 @@ export class SessionReceipts implements PeerReceipts, Receipt {
     return mayDefer && transaction === undefined && commandOf(request)?.mayWrite === true;
   }
 
+  /** Only a write may append to the log: a PUBLISH also runs beside a held unit, and while the store rests. */
   log(start: number): void {
-    if (this.#isDue && this.#client.lastCommand!.name !== "exec") this.#log(start);
+    if (this.#client.lastCommand!.mayWrite && this.#isDue) this.#log(start);
   }
 
   logTransaction(): void {
@@ -180,7 +199,9 @@ export class SessionReceipts implements PeerReceipts, Receipt {
 
   #append(): void {
     const { context, lastCommand } = this.#client;
-    context.store.receipts.append(this, lastCommand!.onlyDeletes);
+    const { receipts, housekeeping } = context.store;
+    // A script or a transaction may run where only deletions have room.
+    receipts.append(this, lastCommand!.onlyDeletes || housekeeping.changeRefusal !== undefined);
     this.bytes = NO_BYTES;
     this.#isLogged = true;
   }
@@ -204,27 +225,33 @@ export class SessionReceipts implements PeerReceipts, Receipt {
       (reply.isErrorAt(start) && equalBytes(buffer, start, MOVED, 0, MOVED.length));
     const { isOn, earlierBytesMax } = context.store.receipts;
     if (!isOn || !this.#isAnswer || this.#isTurnedAway || this.#isFull) return;
-    this.#isFull = !this.#take(
-      reply,
-      start,
-      earlierBytesMax - this.earlierBytes - ENTRY_HEAD_BYTES,
-    );
-    if (this.#isFull) return;
-    const needed = this.earlierBytes + ENTRY_HEAD_BYTES + this.end - this.start;
-    if (needed > this.earlier.length) {
-      const grown = takeBuffer(needed);
-      if (this.earlierBytes > 0) this.earlier.copy(grown, 0, 0, this.earlierBytes);
-      giveBuffer(this.earlier);
-      this.earlier = grown;
-    }
-    this.earlierBytes = putEntry(this.earlier, this.earlierBytes, this);
+    const entryStart = this.earlierBytes + ENTRY_HEAD_BYTES;
+    this.#isFull =
+      !this.#take(reply, start, earlierBytesMax - entryStart) ||
+      !this.#makeRoom(entryStart + this.end - this.start);
+    if (!this.#isFull) this.earlierBytes = putEntry(this.earlier, this.earlierBytes, this);
     this.bytes = NO_BYTES;
+  }
+
+  /** Lets `earlier` hold so many bytes. Returns false if the node keeps too many. */
+  #makeRoom(bytes: number): boolean {
+    if (bytes <= this.earlier.length) return true;
+    if (this.#kept.bytes >= KEPT_BYTES_MAX) return false;
+    const grown = takeBuffer(bytes);
+    if (this.earlierBytes > 0) this.earlier.copy(grown, 0, 0, this.earlierBytes);
+    this.#replaceEarlier(grown);
+    return true;
+  }
+
+  #replaceEarlier(buffer: Buffer): void {
+    this.#kept.bytes += buffer.length - this.earlier.length;
+    giveBuffer(this.earlier);
+    this.earlier = buffer;
   }
 
   #dropEarlier(): void {
     if (this.earlierBytes === 0) return;
-    giveBuffer(this.earlier);
-    this.earlier = NO_BYTES;
+    this.#replaceEarlier(NO_BYTES);
     this.earlierBytes = 0;
   }
 

@@ -200,6 +200,25 @@ test("the writer of a later epoch finds the receipts of an earlier one", async (
   expect(await ask(direct, "GET n")).toEqual([bulk("2")]);
 });
 
+test("a write for an epoch of which no frame has survived is sent again", async () => {
+  links.losses.push("request");
+  cluster.elect(0, 0);
+  links.onLoss = () => {
+    cluster.elect(0, 0);
+    startEpoch(writer);
+  };
+  expect(await ask(client, "INCR n")).toEqual([":1\r\n"]);
+});
+
+test("a repeated write keeps its database and its protocol", async () => {
+  await ask(client, "HELLO 3");
+  links.losses.push("request", "reply");
+  const replies = await ask(client, "SELECT 3", "ZINCRBY z 1 a", "SELECT 5", "ZINCRBY z 2 a");
+  expect(replies).toEqual([OK, ",1\r\n", OK, ",2\r\n"]);
+  const scores = [3, 5, 0].flatMap((database) => [`SELECT ${database}`, "ZSCORE z a"]);
+  expect(await ask(direct, ...scores)).toEqual([OK, bulk("1"), OK, bulk("2"), OK, NIL]);
+});
+
 test("a write is not sent to a third writer", async () => {
   links.losses.push("request", "request");
   links.onLoss = () => {
