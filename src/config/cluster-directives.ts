@@ -201,7 +201,7 @@ export const CLUSTER = {
   }),
   "cluster-quorum-timeout": settable("cluster", integer({ min: 100, max: 600_000 }), {
     default: "5000",
-    help: "Milliseconds that a command waits for its quorum. Then a write that was not begun answers NOREPLICAS, one that was begun UNKNOWN, and a read TRYAGAIN.",
+    help: "Milliseconds that a command waits for its quorum. Then a write that was not begun answers NOREPLICAS, one that was begun UNKNOWN, and a read TRYAGAIN. A node that forwards a command waits as long for a primary, but at least 3 s, and then answers TRYAGAIN.",
   }),
   "cluster-checkpoint-rate": settable("cluster", memory({ min: 0, max: 2 ** 40 }), {
     default: "64mb",

@@ -242,6 +242,7 @@ export class ClusterRouter implements Router {
       clock,
       logger: parts.logger,
       writerTimeoutMs: () => config.get("cluster-writer-timeout"),
+      holdMs: () => config.get("cluster-quorum-timeout"),
       topology: node.topology,
       forwarder,
       sender: parts.sender,

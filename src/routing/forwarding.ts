@@ -62,10 +62,12 @@ import { Doubts } from "./once/doubts.ts";
 import type { RemoteWatch } from "./remote-watch.ts";
 import { isInDoubt, REPLY_LOST, UNKNOWN_REPLY } from "./write-in-doubt.ts";
 
-/** Attempts for a refused unit. The wait for another owner doubles each time; all waits together take 3 s. */
-const ATTEMPTS_MAX = 6;
+/** The wait of a refused unit doubles while its owner stays the same. */
 const FIRST_WAIT_MS = 50;
-const ALL_WAITS_MS = FIRST_WAIT_MS * (2 ** ATTEMPTS_MAX - 1);
+const WAIT_MS_MAX = 1600;
+/** Outlasts an ordinary failover. After this time a client that has left may have timed out, and sent its commands again. */
+const HOLD_MS_MIN = 3000;
+const UNWATCH_ATTEMPTS_MAX = 6;
 
 /** A script without a reply for so long was dropped for the time limit of its unit. It would be again. */
 const SCRIPT_MS_MAX = 25_000;
@@ -160,6 +162,8 @@ export interface ForwardingParts {
   readonly clock: Clock;
   readonly logger: Logger;
   writerTimeoutMs(): number;
+  /** How long a command waits for a writer that takes it. HOLD_MS_MIN takes the place of a shorter time. */
+  holdMs(): number;
   readonly topology: CurrentTopology;
   readonly forwarder: Forwarder;
   /** The number by which receipts name this process. */
@@ -206,6 +210,10 @@ export class Forwarding implements UnitListener {
       send: (units) => this.#sendDeferred(units),
       giveUp: (lane) => this.#giveUp(lane),
     };
+  }
+
+  get holdMs(): number {
+    return Math.max(HOLD_MS_MIN, this.#parts.holdMs());
   }
 
   /**
@@ -289,7 +297,7 @@ export class Forwarding implements UnitListener {
     const node = watch.set?.writer;
     if (node === undefined) return;
     const onRefused = (unit: Unwatch): void => {
-      if (++unit.attempts > ATTEMPTS_MAX || this.#isStopped) return;
+      if (++unit.attempts > UNWATCH_ATTEMPTS_MAX || this.#isStopped) return;
       this.#parts.clock.after(FIRST_WAIT_MS * 2 ** unit.attempts, () => this.#address(node, unit));
     };
     this.#address(node, new Unwatch(client, watch, onRefused));
@@ -651,28 +659,38 @@ export class Forwarding implements UnitListener {
   /** Sends refused units again as soon as the slot has another owner, or after some time. */
   #sendAgain(lane: Lane): void {
     const { clock, topology } = this.#parts;
-    const waitMs = FIRST_WAIT_MS * 2 ** lane.attempts;
-    lane.attempts++;
-    if (lane.attempts > ATTEMPTS_MAX && lane.owner !== undefined)
-      this.#parts.onNoWriter(lane.owner.id, ALL_WAITS_MS);
-    if (lane.attempts > ATTEMPTS_MAX || lane.client.isClosed || this.#isStopped) {
+    const leftMs = this.holdMs - lane.waitedMs;
+    if (leftMs <= 0 && lane.owner !== undefined) this.#parts.onNoWriter(lane.owner.id, this.holdMs);
+    if (leftMs <= 0 || lane.client.isClosed || this.#isStopped) {
       this.#giveUp(lane);
       return;
     }
+    if (lane.waitedMs === 0) lane.firstSentMs = lane.returned![0]!.sentMs;
     if (this.#hasNewOwner(lane)) {
-      this.#putAgain(lane.takeReturned());
+      this.#endWait(lane, 0);
       return;
     }
-    const goOn = (): void => {
+    const startMs = clock.monotonicMs();
+    const waitMs = Math.min(FIRST_WAIT_MS * 2 ** lane.attempts++, WAIT_MS_MAX, leftMs);
+    const goOn = (waitedMs: number): void => {
       timer.cancel();
       unsubscribe();
-      this.#putAgain(lane.takeReturned());
+      this.#endWait(lane, waitedMs);
     };
-    const timer = clock.after(waitMs, goOn);
+    const timer = clock.after(waitMs, () => goOn(waitMs));
     // While many slots move, most changes of the topology do not concern this slot.
     const unsubscribe = topology.onChange(() => {
-      if (this.#hasNewOwner(lane)) goOn();
+      if (this.#hasNewOwner(lane)) goOn(clock.monotonicMs() - startMs);
     });
+  }
+
+  /** Each round costs some of the lane's time, so that owners which keep changing do not hold it for ever. */
+  #endWait(lane: Lane, waitedMs: number): void {
+    lane.waitedMs += Math.max(FIRST_WAIT_MS, waitedMs);
+    if (this.#hasNewOwner(lane)) lane.attempts = 0;
+    const isOld = this.#parts.clock.monotonicMs() - lane.firstSentMs > HOLD_MS_MIN;
+    if (isOld && lane.client.hasLeft) this.#giveUp(lane);
+    else this.#putAgain(lane.takeReturned());
   }
 
   #giveUp(lane: Lane): void {

@@ -113,7 +113,10 @@ export class Lane {
   bytes = 0;
   /** Place of the last write that may have run; 0 if there is none. */
   lastWrite = 0;
+  /** The refusals by its present owner, its waits after all refusals, and when it was first sent. */
   attempts = 0;
+  waitedMs = 0;
+  firstSentMs = 0;
   hasScript = false;
   hasWrite = false;
   /** The terms under which the lane was last sent with numbers, and the number of its last write then. */
@@ -139,7 +142,7 @@ export class Lane {
     this.isPlain = isPlain;
     this.turn = turn;
     this.joinable = undefined;
-    this.bytes = this.lastWrite = this.attempts = 0;
+    this.bytes = this.lastWrite = this.attempts = this.waitedMs = 0;
     this.isFirstOfTurn = this.hasScript = this.isInDoubt = this.hasFailed = this.hasWrite = false;
   }
 

@@ -32,8 +32,6 @@ import { decodeReady, decodeWaits, FIRST_TICKET, type WaitsReply } from "./wait-
 
 /** Pause after a refused attempt, unless the slot gets a new owner first. */
 const RETRY_MS = 200;
-/** A command that no owner has accepted yet gets TRYAGAIN after this many refusals: 3 s, as other commands do. */
-const REFUSALS_MAX = 15;
 /** Errors which say that the command has not run, and may succeed later. */
 const TRANSIENT = /^-(TRYAGAIN|NOREPLICAS|BUSY) /;
 const ERROR_CODE_BYTES = 12;
@@ -202,7 +200,9 @@ export class RemoteWaits {
     if (code !== undefined && reply.includes(HELD_AT_OWNER)) return true;
     // The command might have waited, so the later ones must not run.
     if (code === "TRYAGAIN" && wait.client.hasLeft) return true;
-    return code === "TRYAGAIN" && wait.ending === undefined && ++wait.refusals <= REFUSALS_MAX;
+    if (code !== "TRYAGAIN" || wait.ending !== undefined) return false;
+    // A command that no owner has accepted yet is held as long as other commands are.
+    return ++wait.refusals * RETRY_MS <= this.#parts.forwarding.holdMs;
   }
 
   #onWaits(wait: RemoteWait, { link, timeoutMs, resolved }: WaitsReply): void {

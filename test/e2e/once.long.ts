@@ -32,8 +32,7 @@ async function throughCrash<T>(call: (redis: Redis) => Promise<T>): Promise<T[]>
     while (isRunning)
       await call(redis).then(
         (reply) => replies.push(reply),
-        // A busy machine may take longer for the election than a new command waits. Such a command has not run.
-        (error: Error) => error.message.startsWith("TRYAGAIN") || troubles.push(error.message),
+        (error: Error) => troubles.push(error.message),
       );
     redis.disconnect();
   });

@@ -60,11 +60,11 @@ test("long writes for a set without a writer fail together, not one after the ot
     [...sessions.all()].every(({ request }) => request.count > 0),
   );
   await until("one is sent", async () => forward.mock.calls.length > 0);
-  cluster.clock.shiftMs += 4000;
+  cluster.clock.shiftMs += 6000;
   cluster.clock.speed = 100;
   forwarder.forward(...forward.mock.calls[0]);
   for (const each of replies) expect((await each)[0]).toStartWith("-TRYAGAIN");
-  expect(cluster.links.frames.length).toBe(7);
+  expect(cluster.links.frames.length).toBe(9);
   cluster.clock.speed = 1;
   cluster.links.modes.clear();
   expect(await clients[2].ask(set)).toEqual(["+OK"]);
