@@ -327,3 +327,15 @@ describe("each ensemble of ZooKeeper", () => {
     for (const text of texts) expect(text).toMatch(/RES_OPTIONS\W+(value: ")?timeout:1\b/);
   });
 });
+
+test("dkv import in a pod of the chart gets the release's address and TLS, unless it names a target", () => {
+  const template = read("deploy/helm/dkv/templates/config.yaml");
+  const script = /^to=.*^esac$/ms.exec(template)![0].replace(/\{\{.*?\}\}/g, "");
+  const wordsOf = (...words: string[]) => {
+    const shell = ["sh", "-c", `POD_IP=pod; run() { echo "$@"; exit; }\n${script}`, "dkv"];
+    return `${Bun.spawnSync([...shell, "import", ...words]).stdout}`.trim();
+  };
+  expect(wordsOf("a.rdb", "--replace")).toStartWith("import a.rdb --replace -h pod -p 6379 --tls");
+  for (const option of ["-h", "--host", "-p", "-s", "-u", "--uri"])
+    expect(wordsOf("a.rdb", option, "other")).toBe(`import a.rdb ${option} other`);
+});

@@ -1,7 +1,7 @@
 {{/* The command `dkv` of the pods. */}}
 {{- define "dkv.command" -}}
 #!/bin/sh
-# Runs dkv's tools. cli, cluster and bench get the address, password and certificate of this release.
+# Runs dkv's tools. cli, cluster, bench and import get the address, password and certificate of this release.
 run() { exec bun --no-env-file --config=/dev/null --tsconfig-override=/dev/null /opt/dkv/src/main.ts "$@"; }
 export DKV_COMMAND=dkv DKV_CLI_HISTORY=/tmp/history
 {{- if .Values.auth.enabled }}
@@ -14,6 +14,7 @@ to="$to --tls --sni {{ include "dkv.host" . }} --cacert /run/secrets/tls/ca.crt 
 case "$1" in
   cli | bench) tool=$1; shift; run "$tool" $to "$@" ;;
   cluster) [ $# -gt 1 ] && run "$@" $to; run "$@" ;;
+  import) case " $* " in *" -"[hpsu]* | *" --host"* | *" --port"* | *" --socket"* | *" --uri"*) run "$@" ;; esac; run "$@" $to ;;
   "") run --help ;;
   *) run "$@" ;;
 esac
