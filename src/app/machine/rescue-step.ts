@@ -130,7 +130,7 @@ class RescueStep {
 
   #variables(): Record<string, string> {
     const { config, variables } = this.#settings;
-    const { key, credentials } = this.#request.source ?? {};
+    const { key, secondKey, credentials } = this.#request.source ?? {};
     const passed = config.match(PASSED).flatMap(([name, shown]) => {
       if (!config.isGiven(name as DirectiveName)) return [];
       // CONFIG GET hides secrets, and those are texts.
@@ -139,6 +139,7 @@ class RescueStep {
     });
     const file = (name: string, content: string) =>
       this.#write(name, Buffer.from(content, "base64"));
+    if (secondKey !== undefined) file("source.key.also", secondKey);
     return {
       HOME: PLACES.home,
       ...variables,

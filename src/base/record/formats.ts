@@ -176,7 +176,7 @@ export function rowWithUsers(format: number, texts: Iterable<string>): FormatRow
 }
 
 /** Compares major, minor and patch as numbers. A suffix such as "-rc.1" does not count. */
-function compareVersions(left: string, right: string): number {
+export function compareVersions(left: string, right: string): number {
   const others = numbersOf(right);
   const differences = numbersOf(left).map((number, at) => number - others[at]!);
   return differences.find((difference) => difference !== 0) ?? 0;

@@ -62,6 +62,10 @@ export interface ClusterAccess {
   close(): void;
 }
 
+/** A gateway has a link to each node. */
+export const linkedGatewayCount = ({ nodes }: ClusterState) =>
+  Math.max(0, ...nodes.map(({ info }) => Number(info.get("cluster_gateways") ?? 0)));
+
 function stateOf(picture: ClusterPicture): ClusterState {
   const primaries = picture.sets.map((set) => writerOf(set)?.id);
   const nodes = askedNodes(picture).map((node) => ({

@@ -13,6 +13,7 @@ import {
   requireOwnMachine,
   requireSameSecrets,
   requireSecondSecrets,
+  requireWayBack,
 } from "./refusals.ts";
 import { observeAll, prepareSteps, rollSteps } from "./rolling.ts";
 import { checkCluster } from "./waiting.ts";
@@ -96,9 +97,11 @@ function strayFiles({ folder, states }: ProcedureContext): string[] {
 /** Returns the plan for a cluster that has begun. */
 export async function planChanges(context: ProcedureContext): Promise<ProcedurePlan> {
   const { folder } = context;
-  const { isServing, problem } = await context.cluster.look();
+  const cluster = await context.cluster.look();
+  const { isServing, problem } = cluster;
   if (isServing || folder.record.cluster !== "beginning") requireSurvivors(context, isServing);
   requireSameSecrets(context);
+  requireWayBack(context, cluster);
   const steps = await rollSteps(context);
   const failing = steps.length > 0 && isServing ? await checkCluster(context) : [];
   const notes = failing.map(

@@ -1,9 +1,15 @@
 /** The differences between a machine and its folder that no restart may bring about. */
-import { decodeText } from "../../base/disk/text-file.ts";
+import { basename, join } from "node:path";
+import { decodeText, linesOf } from "../../base/disk/text-file.ts";
+import { compareVersions, knowsGateways, ruleUnknownTo } from "../../base/record/formats.ts";
+import { counted } from "../../base/text/figures.ts";
 import { mixedMachine } from "../setup/install-machine.ts";
+import { readProperties } from "../setup/java-properties.ts";
 import { GATEWAY_FILE, PLACES } from "../setup/machine-files.ts";
 import { ToolError } from "../tool-error.ts";
-import { MachineFolder } from "./folder/cluster-folder.ts";
+import { type ClusterState, linkedGatewayCount } from "./cluster-access.ts";
+import { type FileSet, MachineFolder } from "./folder/cluster-folder.ts";
+import { directiveOf } from "./folder/settings-text.ts";
 import type { MachineState } from "./machine/machine-session.ts";
 import type { ProcedureContext } from "./procedure.ts";
 
@@ -89,6 +95,91 @@ export function requireGatewayVersion({ folder, states, debian }: ProcedureConte
     throw new ToolError(`with dkv ${version} on ${host}, no gateway can serve`, {
       hint: `Add --package with ${GATEWAYS_SINCE} or later. To go back, connect the applications to the nodes, and then run: dkv cluster apply --drop-gateways ${gateways.join(",")}`,
     });
+  }
+}
+
+/** Throws ToolError if the settings name a command that this version lacks. Before 0.12.0, only its start would show that. */
+export function requireKnownCommands(
+  { path, files, settings }: MachineFolder,
+  version: string,
+): void {
+  const named = settings.lines.flatMap(({ name, args, place }) => {
+    if (directiveOf(name) === "rename-command") return { place, words: [`-${args[0]}`] };
+    return directiveOf(name) === "user" ? { place, words: args.slice(1) } : [];
+  });
+  const aclFile = basename(settings.get("aclfile") ?? "");
+  for (const [at, line] of linesOf(`${files.get(aclFile) ?? ""}`).entries()) {
+    const [keyword, , ...words] = line.trim().split(/\s+/);
+    if (keyword === "user") named.push({ place: `${join(path, aclFile)}:${at + 1}`, words });
+  }
+  for (const { place, words } of named) {
+    const rules = words.filter((word) => !/^[<>]/.test(word)).map((it) => it.replace(/^\(/, ""));
+    const rule = ruleUnknownTo(version, ` ${rules.join(" ")}`.toLowerCase());
+    if (rule !== undefined)
+      throw new ToolError(`${place}: dkv ${version} does not start with ${rule.slice(1)} here`, {
+        hint: "It lacks that command. Remove it from the line, or install a later version.",
+      });
+  }
+}
+
+/** Throws ToolError if the running cluster has something outside the folder that the package cannot serve. */
+export function requireWayBack({ debian }: ProcedureContext, cluster: ClusterState): void {
+  if (debian === undefined) return;
+  const { version } = debian;
+  for (const { info } of cluster.nodes) {
+    const oldest = info.get("data_oldest_version") ?? version;
+    if (compareVersions(version, oldest) < 0)
+      throw new ToolError(
+        `the cluster has ${info.get("data_oldest_version_for")}, with which dkv ${version} does not start`,
+        {
+          hint: `Take ${oldest} or later, or make the users of ACL LIST again without such rules.`,
+        },
+      );
+  }
+  const count = linkedGatewayCount(cluster);
+  if (count > 0 && !knowsGateways(version))
+    throw new ToolError(
+      `the cluster has ${counted(count, "gateway")}, and dkv ${version} serves none`,
+      {
+        hint: "Connect the applications to the nodes, and stop the gateways. dkv cluster status lists them.",
+      },
+    );
+}
+
+/** Returns the file and line for which OBSERVE_SERVICE (machine-scripts.ts) cannot ask the server for its role. */
+function placeHidingRole(directory: string, files: FileSet): string | undefined {
+  if (!files.has("zoo.cfg")) return undefined;
+  const lines = readProperties(files.get("zoo.cfg")!);
+  const find = (key: string) => lines.findLast((it) => it.key === key && /^\S+\s*=/.test(it.raw));
+  if (find("clientPort") !== undefined) return undefined;
+  const file = join(directory, "zoo.cfg");
+  const location = find("ssl.keyStore.location");
+  if (find("secureClientPort") === undefined || location === undefined) return file;
+  const type = find("ssl.keyStore.type") ?? location;
+  if (!/(^|\.)pem$/i.test(type.value)) return `${file}:${type.line}`;
+  const password = find("ssl.keyStore.password");
+  return password?.value ? `${file}:${password.line}` : undefined;
+}
+
+/** Throws ToolError if a ZooKeeper server would seem to be outside the quorum. Each wait would fail, and a rescue would empty it. */
+export function requireVisibleRoles({ folder, states }: ProcedureContext): void {
+  for (const machine of folder.machinesWith("zookeeper")) {
+    const { host, path, files } = machine;
+    const state = states.get(host);
+    const runs = state?.services.get(machine.service("zookeeper")!.unit)?.activity === "running";
+    const own = placeHidingRole(path, files);
+    const place =
+      own ?? (runs ? placeHidingRole(PLACES.zookeeperSettings, state!.files) : undefined);
+    if (place === undefined) continue;
+    const edit =
+      "That needs clientPort=, or secureClientPort= with a keystore in PEM without a password. With any other, add clientPort=2182 and clientPortAddress=127.0.0.1.";
+    const install = `Copy ${path} to ${host}, and run there, on one machine at a time: sudo dkv cluster install --update ${host}`;
+    throw new ToolError(
+      `${place}: ZooKeeper on ${host} cannot be asked whether it is in the quorum`,
+      {
+        hint: own === undefined ? install : edit,
+      },
+    );
   }
 }
 

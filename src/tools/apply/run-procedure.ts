@@ -16,6 +16,7 @@ import type {
   Site,
   Step,
 } from "./procedure.ts";
+import { requireVisibleRoles } from "./refusals.ts";
 import { observeAll } from "./rolling.ts";
 
 type Terminal = Pick<Site, "say" | "clock">;
@@ -100,6 +101,7 @@ async function carryOut<Flags extends RunFlags>(
   context: ProcedureContext<Flags>,
 ): Promise<void> {
   const { site, flags, storedFolder } = context;
+  requireVisibleRoles(context);
   const plan = await procedure.plan(context);
   const isEmpty = plan.steps.length === 0;
   remindOfRotation(procedure, context);

@@ -3,8 +3,9 @@ import { createHash } from "node:crypto";
 import { basename, join } from "node:path";
 import { decodeText } from "../../base/disk/text-file.ts";
 import { fingerprintOf } from "../../base/secrets.ts";
+import { linkedGatewayCount } from "../apply/cluster-access.ts";
 import type { ClusterFolder, FolderEdits, MachineFolder } from "../apply/folder/cluster-folder.ts";
-import { connectionOf } from "../apply/folder/folder-connection.ts";
+import { connectionOf, passwordIn } from "../apply/folder/folder-connection.ts";
 import { withDirective } from "../apply/folder/settings-text.ts";
 import type { Step } from "../apply/procedure.ts";
 import { ANY_GATEWAY } from "../setup/machine-files.ts";
@@ -72,10 +73,22 @@ async function requireSingle(context: RotateContext, directives: readonly string
   await requireInForce(context, inForceOf(directives));
 }
 
+/** Throws ToolError if a gateway would keep the old secret. Its links outlast that secret, so it would fail much later. */
+async function requireKnownGateways({ folder, cluster }: RotateContext): Promise<void> {
+  if (folder.machine(ANY_GATEWAY) !== undefined) return;
+  if (linkedGatewayCount(await cluster.look()) > folder.machinesWith("gateway").length)
+    throw new ToolError(`the cluster has a gateway that ${folder.path} lacks`, {
+      hint: `dkv cluster status lists all. The rotation pauses for such gateways after: dkv cluster apply --gateways ${ANY_GATEWAY}`,
+    });
+}
+
 export const SECRET: Rotation = {
   name: "secret",
   inForce: inForceOf(SECRETS),
-  requireStart: (context) => requireSingle(context, SECRETS),
+  async requireStart(context) {
+    await requireKnownGateways(context);
+    await requireSingle(context, SECRETS);
+  },
   rounds: [
     {
       title: "nodes accept the old secret and a new one",
@@ -98,8 +111,6 @@ export const SECRET: Rotation = {
   end: () => ({ edits: [], words: ["The nodes have a new secret. Clients need no change."] }),
 };
 
-const passwordIn = (folder: ClusterFolder, file: string) =>
-  folder.text(file)?.replace(/[\r\n]+$/, "");
 const hashOf = (password: string) => createHash("sha256").update(password).digest("hex");
 
 /** Once the cluster has stored the user `default`, `requirepass` has no effect. Without that, ACL SETUSER would store it. */

@@ -42,6 +42,30 @@ test("every rotation reaches the gateways, and lets the hosts of any-gateway fol
   expect((await bench.run(rotation("secret"), {})).text).toContain("cannot reach app1");
 }, 120_000);
 
+test.each([
+  ["secret", "cluster-secret-also"],
+  ["password", "requirepass-also"],
+  ["ca", "ca.pem"],
+])("a round of rotate %s does not end while a gateway has not taken it", async (name, lacking) => {
+  const bench = await servingWithClients({ tls: name === "ca", gateways: ["app1"] });
+  const service = bench.world.machines["app1"]!.services["dkv-gateway"]!;
+  const { loaded } = service;
+  Object.defineProperty(service, "loaded", { get: () => loaded, set: () => undefined });
+  const { exitCode, text } = await bench.run(rotation(name), { wait: 5000 });
+  expect([exitCode, text]).toEqual([1, expect.stringContaining(`app1 has another ${lacking}`)]);
+  expect(text).toContain("journalctl -eu dkv-gateway");
+  expect([readFolder(bench.path).record.rotation?.round, bench.world.outages]).toEqual([1, []]);
+});
+
+test("rotate secret cuts off no gateway that the folder lacks", async () => {
+  const bench = await servingWithClients({ gateways: ["app1"] });
+  bench.world.info = { cluster_gateways: "2" };
+  const { exitCode, text } = await bench.run(rotation("secret"), {});
+  expect([exitCode, text]).toEqual([2, expect.stringContaining("--gateways any-gateway")]);
+  await bench.apply({ gateways: ["any-gateway"] });
+  expect(await rotate(bench, "secret")).toContain("--finish");
+});
+
 test("a gateway's host that does not answer delays no change of the nodes, and fails the run", async () => {
   const bench = await Bench.serving(NEW, { gateways: ["app1"] });
   bench.world.machines["app1"]!.answers = false;

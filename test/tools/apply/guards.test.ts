@@ -2,7 +2,12 @@ import { afterAll, beforeAll, beforeEach, describe, expect, test } from "bun:tes
 import { X509Certificate } from "node:crypto";
 import * as fs from "node:fs";
 import { join } from "node:path";
-import { readFolder, storeFolder } from "../../../src/tools/apply/folder/folder-store.ts";
+import { connectionOf } from "../../../src/tools/apply/folder/folder-connection.ts";
+import {
+  differingPaths,
+  readFolder,
+  storeFolder,
+} from "../../../src/tools/apply/folder/folder-store.ts";
 import { MATCH_FOLDER } from "../../../src/tools/apply/match-folder.ts";
 import {
   Bench,
@@ -186,6 +191,52 @@ describe("cluster apply refuses", () => {
     await expectRefusal({ package: packageOf("0.10.0") }, "format 10", "0.11.0 or later");
   });
 
+  test.each([
+    ["db3/secrets.conf", "user ann on >hunter2 +@all -FINALIZE", /db3\/secrets.conf:7: .*finalize/],
+    ["db3/secrets.conf", "user ann on >hunter2 (+trial ~*)", /db3\/secrets.conf:7: .*trial/],
+    ["db3/users.acl", "user ann on >hunter2 +finalize", /db3\/users.acl:2: .*finalize/],
+    ["db3/dkv.conf", 'rename-command FINALIZE ""', /db3\/dkv.conf:\d+: .*finalize/],
+  ])("the way back while %s has: %s", async (file, line, message) => {
+    bench.set("aclfile", "/etc/dkv/users.acl", ["db3"]);
+    fs.writeFileSync(join(bench.path, "db3/users.acl"), "# user old +finalize\n");
+    bench.edit(file, (text) => `${text}${line}\n`);
+    const text = await expectRefusal({ package: packageOf(OLD) }, `dkv ${OLD} does not`);
+    expect(text).toMatch(message);
+    expect(text).not.toContain("hunter2");
+    await expectEnd(bench.apply({ dryRun: true }), 0);
+  });
+
+  test("the way back while a stored user has a later rule, or a gateway outside the folder is connected", async () => {
+    const back = { package: packageOf(OLD) };
+    bench.world.info = {
+      data_oldest_version: "0.12.0",
+      data_oldest_version_for: "ACL rules for trial",
+    };
+    await expectRefusal(back, "ACL rules for trial", "ACL LIST");
+    await expectEnd(bench.apply({ package: packageOf("0.12.0"), dryRun: true }), 0);
+    bench.world.info = { data_oldest_version: OLD, cluster_gateways: "1" };
+    await expectRefusal(back, "1 gateway", "dkv cluster status");
+  });
+
+  test.each([
+    "ssl.keyStore.location=/etc/zookeeper/server.jks",
+    "ssl.keyStore.type=PKCS12",
+    "ssl.keyStore.password=hunter2",
+  ])("to work without ZooKeeper's roles, which %s hides", async (line) => {
+    const secure = `secureClientPort=2181\nserverCnxnFactory=netty\nssl.keyStore.location=/a.pem\n${line}`;
+    bench.edit("db2/zoo.cfg", (text) => text.replace("clientPort=2181", secure));
+    const text = await expectRefusal({}, "in the quorum", "clientPortAddress=127.0.0.1");
+    expect(text).toMatch(/db2\/zoo.cfg:\d+: /);
+    expect(text).not.toContain("hunter2");
+    // A restore would take such servers for a lost ensemble, and empty them.
+    const installed = fs.readFileSync(join(bench.path, "db2/zoo.cfg"), "latin1");
+    machine("db2").files["zoo.cfg"] = installed;
+    bench.edit("db2/zoo.cfg", (text) => `${text}clientPortAddress=127.0.0.1\nclientPort=2182\n`);
+    await expectRefusal({ restore: true }, "/etc/dkv-zookeeper/zoo.cfg:", "install --update db2");
+    machine("db2").files["zoo.cfg"] = fs.readFileSync(join(bench.path, "db2/zoo.cfg"), "latin1");
+    await expectEnd(bench.apply(), 0, "Nothing to do");
+  });
+
   test("to install a package if the format has risen while the operator read the plan", async () => {
     const site = siteWithDelay(() => {
       for (const host of HOSTS) machine(host).services["dkv"]!.data!.format = 11;
@@ -284,15 +335,32 @@ describe("cluster apply refuses", () => {
 });
 
 describe("the folder", () => {
+  let secured: Bench;
+
+  beforeAll(async () => {
+    secured = await Bench.serving(NEW, { tls: true, gateways: ["app1"] });
+  });
+
   test.each([
     ["a byte order mark", (text: string) => `\ufeff${text}`],
     ["CRLF", (text: string) => text.replaceAll("\n", "\r\n")],
     ["CR", (text: string) => text.replaceAll("\n", "\r")],
     ["no last newline", (text: string) => text.trimEnd()],
     ["UTF-16", (text: string) => Buffer.from(`\ufeff${text}`, "utf16le")],
-  ])("means the same with %s", async (_, save) => {
-    for (const path of readFolder(bench.path).files.keys()) bench.edit(path, save);
-    await expectEnd(bench.apply(), 0, "Nothing to do");
+    ["spaces at the ends of lines", (text: string) => text.replaceAll("\n", " \t\n")],
+    ["blank lines around the text", (text: string) => `\n${text} \n\n`],
+  ])("means the same with %s", async (name, save) => {
+    bench = secured.copy();
+    const before = readFolder(bench.path);
+    for (const path of before.files.keys()) bench.edit(path, save);
+    const after = readFolder(bench.path);
+    expect(connectionOf(after)).toEqual(connectionOf(before));
+    const kept = /spaces|blank/.test(name)
+      ? /\.(conf|cfg)$|^(password|state)/
+      : /^(password|state)/;
+    expect(differingPaths(before.files, after.files).filter((it) => !kept.test(it))).toEqual([]);
+    await expectEnd(bench.apply(), 0);
+    expect(bench.world.stops).toEqual([]);
   });
 
   test("may have what editors and file managers leave", async () => {

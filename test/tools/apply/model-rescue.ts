@@ -113,8 +113,15 @@ export function rescueOn(
   const backupOf = (source?: BackupSource) => source?.place ?? folder.settings.get("backup-to")!;
   return {
     describe: () => describeData(world, machine, folder),
-    planRestore: (wish: MomentWish, source?: BackupSource) =>
-      planRestore(world, backupOf(source), wish),
+    planRestore(wish: MomentWish, source?: BackupSource) {
+      const keys =
+        source?.key === undefined
+          ? ["backup.key", "backup.key.also"].map((name) => `${folder.files.get(name)}`)
+          : [source.key, source.secondKey ?? ""].map(atob);
+      if (world.secrets && !keys.some((key) => key.trim() === world.secrets!.backupKey))
+        throw new ToolError("the key does not fit");
+      return planRestore(world, backupOf(source), wish);
+    },
     fetchSet({ clusterId, plan }: RestorePlan, _: number, source?: BackupSource) {
       machine.fetched = undefined;
       if (

@@ -125,3 +125,14 @@ export const REKEY: ModelProgram = (world, { files }, words) => {
   world.secrets!.backupKey = files[name]!.trim();
   return { status: 0, stdout: "", stderr: "" };
 };
+
+/** `dkv cli` on a gateway's host. */
+export const ASK_GATEWAY: ModelProgram = (world, { host }, words, { variables = {} }) => {
+  if (words[1] !== "cli") return undefined;
+  const gateway = processes(world, "gateway").find((each) => each.host === host);
+  if (gateway === undefined) return { status: 2, stdout: "", stderr: "cannot connect" };
+  const hashes = world.secrets!.storedPasswords ?? acceptedBy(gateway, "requirepass").map(hashOf);
+  if (!hashes.includes(hashOf(variables["DKV_CLI_AUTH"]!)))
+    world.outages.push(`${host} refuses the password of the tool`);
+  return { status: 0, stdout: answerOf(world, gateway, words.slice(-2)), stderr: "" };
+};

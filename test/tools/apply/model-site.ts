@@ -219,7 +219,11 @@ function clusterIn(world: World): Immediate<ClusterAccess> {
           address: loadedBy(node).address,
           isPrimary: node.host === world.primary,
           isHealthy: isCurrent(node),
-          info: new Map([["dkv_version", node.service.loaded!.version]]),
+          info: new Map([
+            ["dkv_version", node.service.loaded!.version],
+            ["cluster_gateways", `${processes(world, "gateway").length}`],
+            ...Object.entries(world.info ?? {}),
+          ]),
         })),
         ...members(world)
           .filter((host) => !world.machines[host]!.answers)

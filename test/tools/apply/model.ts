@@ -102,6 +102,8 @@ export interface World {
   outages: string[];
   /** What no procedure may do. */
   violations: string[];
+  /** Further fields of each node's INFO. */
+  info?: Record<string, string>;
   /** Undefined: no scenario looks at secrets. */
   secrets?: ModelSecrets;
 }

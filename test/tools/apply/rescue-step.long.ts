@@ -27,7 +27,7 @@ async function backUp(name: string, ...flags: string[]): Promise<void> {
   await server.kill();
 }
 
-function machineWith(settings: string, key: string) {
+function machineWith(settings: string, key: string, secondKey?: string) {
   const root = fs.mkdtempSync(scene.path("machine-"));
   // The step would keep another user for the rest of this process.
   const system = Object.assign(new FolderMachine(root, "db1"), { userIdOf: () => undefined });
@@ -35,6 +35,7 @@ function machineWith(settings: string, key: string) {
   const files = new Map(
     Object.entries({ "dkv.conf": Buffer.from(conf), "backup.key": Buffer.from(key) }),
   );
+  if (secondKey !== undefined) files.set("backup.key.also", Buffer.from(secondKey));
   const notes: string[] = [];
   const environment = {
     ...{ system, clock: new SystemClock(), fileSystem: new DiskFileSystem(), command: "dkv" },
@@ -86,6 +87,19 @@ test("a set is fetched beside the data or within a linked directory, and enters 
     const { last } = (await rescue.describe()).member!;
     expect(last!.index).toBeGreaterThanOrEqual(restore.plan.sets[0]!.point.index);
   }
+});
+
+test("the second key opens a backup, as the folder's and as a source's", async () => {
+  const other = "7".repeat(64);
+  const { rescue, system } = machineWith("backup-to /var/backups/main", other, KEY);
+  const repository = system.pathOf("/var/backups/main");
+  fs.mkdirSync(repository, { recursive: true });
+  await backUp("rotating", "--backup-to", repository);
+  const { plan } = await rescue.planRestore(NEWEST);
+  const source = { place: "/var/backups/main", key: base64(other) };
+  await expect(rescue.planRestore(NEWEST, source)).rejects.toThrow("key");
+  const both = await rescue.planRestore(NEWEST, { ...source, secondKey: base64(KEY) });
+  expect(both.plan.history).toBe(plan.history);
 });
 
 test.skipIf(whyNoMoto() !== "")(

@@ -8,18 +8,10 @@ import { withDirective } from "../../../src/tools/apply/folder/settings-text.ts"
 import type { ApplyFlags } from "../../../src/tools/apply/procedure.ts";
 import type { RotateFlags } from "../../../src/tools/rotate/rotation.ts";
 import { removeCertificates, TestAuthority } from "../../support/certificates.ts";
-import {
-  type Bench,
-  HOSTS,
-  LATER_HOSTS,
-  NEW,
-  OLD,
-  packageOf,
-  removeBenches,
-} from "../apply/bench.ts";
+import { Bench, HOSTS, LATER_HOSTS, NEW, OLD, packageOf, removeBenches } from "../apply/bench.ts";
 import { emptyMachine } from "../apply/model.ts";
 import { KilledError, ModelSite } from "../apply/model-site.ts";
-import { lose, loseName, write } from "../apply/rescue-scenarios.ts";
+import { BACKUP, lose, loseName, write } from "../apply/rescue-scenarios.ts";
 import { credentialsOf, rotate, rotation, servingWithClients } from "./scenarios.ts";
 
 const TEST_MS = 300_000;
@@ -106,6 +98,31 @@ test.each([
     expect(exitCode, text).toBe(0);
     await rotate(bench, name);
     expect((await bench.apply()).text).toContain("Nothing to do");
+  },
+  TEST_MS,
+);
+
+test(
+  "the folder's backup.key restores an earlier moment in and after its rotation, also for staging",
+  async () => {
+    const bench = await servingWithClients();
+    write(bench, 100);
+    const staging = Bench.afterInit({ hosts: LATER_HOSTS, backupTo: "/var/backups/dkv/staging" });
+    staging.world = bench.world;
+    const expectPlans = async () => {
+      const flags = { restore: true, at: "50", dryRun: true, package: packageOf(NEW) };
+      const source = { source: BACKUP, sourceKey: join(bench.path, "backup.key") };
+      for (const it of [await bench.apply(flags), await staging.apply({ ...flags, ...source })])
+        expect(it.exitCode, it.text).toBe(0);
+    };
+    const site = new ModelSite(bench.world, bench.programs);
+    site.say = (line) => {
+      if (/^\[.*let only the new key/.test(line)) throw new KilledError();
+    };
+    expect((await bench.run(rotation("backup-key"), {}, site)).exitCode).toBeUndefined();
+    await expectPlans();
+    await rotate(bench, "backup-key");
+    await expectPlans();
   },
   TEST_MS,
 );

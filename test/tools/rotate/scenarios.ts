@@ -6,7 +6,7 @@ import { ROTATIONS } from "../../../src/tools/rotate/rotate-command.ts";
 import { procedureOf, type RotateFlags } from "../../../src/tools/rotate/rotation.ts";
 import type { SetupPlan } from "../../../src/tools/setup/machine-files.ts";
 import { Bench, HOSTS, NEW } from "../apply/bench.ts";
-import { hashOf, opensBackup, REKEY, refusalsOf } from "../apply/model-secrets.ts";
+import { ASK_GATEWAY, hashOf, opensBackup, REKEY, refusalsOf } from "../apply/model-secrets.ts";
 import type { Scenario } from "../apply/scenarios.ts";
 
 export const AWKWARD_PASSWORD = ` it's "new", and costs $5 \\ ü #`;
@@ -23,7 +23,7 @@ export async function servingWithClients(plan: Partial<SetupPlan> = {}, version 
   const bench = await Bench.serving(version, plan);
   const backupKey = readFolder(bench.path).text("backup.key")!.trim();
   bench.world.secrets = { clients: credentialsOf(bench), backupKey };
-  bench.programs = [REKEY];
+  bench.programs = [REKEY, ASK_GATEWAY];
   return bench;
 }
 

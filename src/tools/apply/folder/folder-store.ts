@@ -23,7 +23,8 @@ export const FILE_BYTES_MAX = 1024 * 1024;
 /** Left by editors, file managers and merges. */
 const LITTER =
   /^[.#]|~$|\.(bak|orig|rej|swp|swo|tmp|save|old)$|^(Thumbs\.db|desktop\.ini)$|:Zone\.Identifier$/i;
-const TEXT = /\.(conf|cfg|pem|acl)$|^(myid|node\.key|backup.*\.key)$/;
+const SETTINGS = /\.(conf|cfg|acl)$/;
+const VALUE = /\.pem$|^(myid|(node|ca|backup.*)\.key(\.also)?)$/;
 /** A folder without one of these is the operator's own. */
 const MACHINE_FILE = /\.conf$|^(zoo\.cfg|myid)$/;
 
@@ -32,13 +33,16 @@ type StoredEdit = Record<string, string | null>;
 
 export const isLitter = (name: string) => LITTER.test(name);
 
-/** Returns a text file as it is installed: without a byte order mark, and with LF after each line. */
+/** Returns a text file as it is installed: without a byte order mark, and with LF after each line. A value also loses the spaces around it. */
 export function normalized(name: string, content: Buffer): Buffer {
-  if (!TEXT.test(name) || content.length === 0) return content;
+  if (!(SETTINGS.test(name) || VALUE.test(name)) || content.length === 0) return content;
   const text = utf8BytesOf(content)
     .toString("latin1")
     .replace(/\r*\n|\r/g, "\n");
-  return Buffer.from(text.replace(/\n?$/, "\n"), "latin1");
+  const bare = VALUE.test(name)
+    ? text.replace(/[ \t]+$/gm, "").replace(/^[ \t\n]+|\n+$/g, "")
+    : text;
+  return Buffer.from(bare.replace(/\n?$/, "\n"), "latin1");
 }
 
 function explained<T>(action: () => T): T {
@@ -71,7 +75,8 @@ function readStored(path: string): Map<string, Buffer> {
   for (const name of namesIn(path)) {
     const inner = join(path, name);
     const stats = statsOf(inner);
-    if (stats?.isFile() && stats.size <= FILE_BYTES_MAX) files.set(name, readPrivateFile(inner));
+    if (stats?.isFile() && stats.size <= FILE_BYTES_MAX)
+      files.set(name, normalized(name, readPrivateFile(inner)));
     if (!stats?.isDirectory() || !namesIn(inner).some((each) => MACHINE_FILE.test(each))) continue;
     for (const [file, content] of readMachineFiles(inner)) files.set(`${name}/${file}`, content);
   }

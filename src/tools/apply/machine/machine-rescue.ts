@@ -23,6 +23,8 @@ export interface BackupSource {
   /** The contents of files, in base64. Undefined: the folder's own. */
   readonly key?: string | undefined;
   readonly credentials?: string | undefined;
+  /** Of `<key file>.also`, which may be the one that fits during a rotation. */
+  readonly secondKey?: string | undefined;
 }
 
 export interface NodeMembership {

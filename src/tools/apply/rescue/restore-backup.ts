@@ -121,7 +121,9 @@ function sourceOf({ flags, folder, site }: ProcedureContext<ApplyFlags>): Backup
       });
     }
   };
-  return { place, key: read(sourceKey), credentials: read(sourceCredentials) };
+  const second = `${sourceKey}.also`;
+  const secondKey = sourceKey && site.system.exists(second) ? read(second) : undefined;
+  return { place, secondKey, key: read(sourceKey), credentials: read(sourceCredentials) };
 }
 
 /** Returns the machine that gets each set's data. Those of `--add` repeat the zones of the first three, so the choice rotates. */
