@@ -5,6 +5,7 @@
  *     read  ──► what it saw is pinned ──► the lease is valid │ waits until a round confirms that no other node was writer
  *     reply ──► its frame is committed │ its quorum is silent for too long: withdrawn
  *
+ *     handover:   writes wait, and so do reads that would need a round ─► no reply waits ─► step-down
  *     step-down:  suspend() ─ replies withdrawn, commands wait ─► no unit runs ─► another store ─► resume()
  *
  * The lease is checked after a batch of commands has read, never before. Otherwise a node whose process was paused in between
@@ -53,7 +54,11 @@ export class NodeAuthority {
   ticks = 0;
   /** Rounds up to this one are confirmed. */
   confirmed = 0;
+  /** True from the start of a handover until it is called off, or until the step-down. */
+  isHandingOver = false;
   #round = 0;
+  /** The newest round that a client's reply waits for. */
+  #awaitedRound = 0;
   #isRoundPlanned = false;
   #roundsUnderWay = 0;
   /** Whether this batch has found that writes may run. */
@@ -88,6 +93,8 @@ export class NodeAuthority {
   }
 
   suspend(): void {
+    this.isHandingOver = false;
+    this.#awaitedRound = 0;
     this.#suspension ??= Promise.withResolvers();
   }
 
@@ -96,15 +103,34 @@ export class NodeAuthority {
     this.#suspension = undefined;
   }
 
+  get #needsRound(): boolean {
+    return this.#options.confirmsAllReads() || !this.#options.authority.isLeaseValid;
+  }
+
+  get isRoundAwaited(): boolean {
+    return this.confirmed < this.#awaitedRound;
+  }
+
+  /** Returns a promise if a read has to wait: call this again once it resolves. */
+  admitRead(): Promise<void> | undefined {
+    return this.isHandingOver && this.#needsRound ? this.#nextPoll() : undefined;
+  }
+
+  /** As roundOfReads(), for replies that a step-down would withdraw. */
+  roundOfReplies(): number {
+    const round = this.roundOfReads();
+    if (round > 0) this.#awaitedRound = round;
+    return round;
+  }
+
   /** The round that must be confirmed before replies may show what was read until now; 0 if none is needed. */
   roundOfReads(): number {
-    const { authority, clock, confirmsAllReads } = this.#options;
-    if (!confirmsAllReads() && authority.isLeaseValid) return 0;
+    if (!this.#needsRound) return 0;
     if (!this.#isRoundPlanned) {
       this.#isRoundPlanned = true;
       this.#round++;
       // One round, which begins after all reads of the turn, confirms them together.
-      clock.immediate(() => this.#beginRound());
+      this.#options.clock.immediate(() => this.#beginRound());
     }
     return this.#round;
   }

@@ -108,7 +108,7 @@ export class BatchHost implements SessionHost {
   }
 
   get batchRound(): number {
-    return this.#hasRead ? this.#authority!.roundOfReads() : 0;
+    return this.#hasRead ? this.#authority!.roundOfReplies() : 0;
   }
 
   get isRunning(): boolean {

@@ -246,8 +246,20 @@ export class Server {
 
   #followPauses(): void {
     this.#clients.onPause = (isPaused) => {
-      this.#context.store.keepsExpired = isPaused;
+      this.#context.store.keepsExpired = isPaused || this.#authority?.isHandingOver === true;
     };
+  }
+
+  /** During a handover no key is removed for its expiry: the replies that show the removal would wait for a further commit. */
+  setHandingOver(isHandingOver: boolean): void {
+    this.#authority!.isHandingOver = isHandingOver;
+    this.#clients.onPause(this.#clients.pausedUntilMs !== 0);
+  }
+
+  /** False while a reply may wait for the open frame, or waits for a round. A held unit has no reply, and is taken back. */
+  get isSettled(): boolean {
+    const { log, hold } = this.#context.store;
+    return (!log.hasOpenRecords || hold.isTaken) && !this.#authority!.isRoundAwaited;
   }
 
   #executeHere(units: readonly ForwardUnit[]): void {

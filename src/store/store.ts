@@ -77,6 +77,7 @@ export type LogView = Readonly<
     | "epochRuns"
     | "firstIndex"
     | "format"
+    | "hasOpenRecords"
     | "newestIndex"
     | "nextSequence"
     | "openIndex"

@@ -263,8 +263,9 @@ export class ClusterServer implements RunningNode {
       openPeerPort: (identity) => this.#openPeerPort(identity, settings),
       events: {
         onServe: (epoch) => this.#onServe(epoch),
-        onPause: () => undefined,
-        onResume: () => undefined,
+        onPause: () => this.#server?.setHandingOver(true),
+        onResume: () => this.#server?.setHandingOver(false),
+        isSettled: () => this.#server?.isSettled ?? true,
         onStepDown: () => this.#onStepDown(),
         onFollow: () => this.#adoptStore(),
         onDocument: (document, version) => {

@@ -49,6 +49,8 @@ export interface SetMemberEvents {
   /** New writes have to wait while the role is handed over. onResume: the handover was called off. */
   onPause(): void;
   onResume(): void;
+  /** Returns false while a step-down would withdraw a reply although all closed frames are committed. A handover then waits. Hot. */
+  isSettled?(): boolean;
   /**
    * This node is not the writer any more, or a checkpoint is about to replace the store. Replies that wait for a commit
    * must not be sent, since the outcome of their writes is unknown. Resolves when no unit runs any more.
@@ -499,7 +501,9 @@ export class SetMember {
     if (event.type === "durable" && event.index > this.#member.lastIndex) return;
     this.#leaseUntilMs = Number.NEGATIVE_INFINITY;
     this.#acceptUntilMs = Number.NEGATIVE_INFINITY;
-    const actions = this.#member.step(event, this.#options.clock.monotonicMs());
+    const { clock, events } = this.#options;
+    const isSettled = !this.#isLeading || events.isSettled?.() !== false;
+    const actions = this.#member.step(event, clock.monotonicMs(), isSettled);
     let isSyncDue = false;
     for (const action of actions) {
       if (this.#isStopped) return;

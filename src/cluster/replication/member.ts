@@ -193,7 +193,8 @@ export class Member {
     return this.#writer.countHolders(index, nowMs - this.#context.options.lossMs);
   }
 
-  step(event: Event, nowMs: number): Action[] {
+  /** No handover is completed in a step without `isSettled`: the shell then has writes or reads that the core does not know. */
+  step(event: Event, nowMs: number, isSettled = true): Action[] {
     if (this.#isRetired) return [];
     assert(nowMs >= this.#nowMs, "a monotonic clock that went back");
     if (nowMs - this.#nowMs > this.#context.options.suspicionMs / 2) this.#onPaused(nowMs);
@@ -203,7 +204,7 @@ export class Member {
     if (event.type === "retired") return this.#retire();
     this.#handle(event, nowMs);
     this.#readOwnMail(nowMs);
-    this.#advance(nowMs);
+    this.#advance(nowMs, isSettled);
     this.#readOwnMail(nowMs);
     return this.#context.out.takeActions();
   }
@@ -427,11 +428,11 @@ export class Member {
       this.#onMessage(nodeId, mail, nowMs);
   }
 
-  #advance(nowMs: number): void {
+  #advance(nowMs: number, isSettled: boolean): void {
     this.#replica.advance(nowMs);
     this.#readOwnMail(nowMs);
     if (this.#claim !== undefined) this.#advanceClaim(nowMs);
-    if (this.#writer !== undefined) this.#advanceWriter(nowMs);
+    if (this.#writer !== undefined) this.#advanceWriter(nowMs, isSettled);
     if (this.role === "replica") this.#considerClaim(nowMs);
   }
 
@@ -449,7 +450,7 @@ export class Member {
     }
   }
 
-  #advanceWriter(nowMs: number): void {
+  #advanceWriter(nowMs: number, isSettled: boolean): void {
     const writer = this.#writer!;
     const { document } = this.#context.register;
     assert(document?.epoch === writer.epoch, "a writer in another epoch than its document");
@@ -462,7 +463,7 @@ export class Member {
       if (this.#isHandover) this.#handovers++;
       else this.#failovers++;
     }
-    if (!writer.finishHandover(nowMs)) return;
+    if (!writer.finishHandover(nowMs, isSettled)) return;
     this.#suspicion.onHandedOver(nowMs);
     this.#stepDown("handed over");
   }

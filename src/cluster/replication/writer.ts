@@ -16,8 +16,8 @@
  * Round: a number in every append. Once Q have acknowledged an append with round r, nobody else had been promoted
  * before r began: that confirms reads when the lease has lapsed.
  *
- * Handover: pause → the successor durably has everything, all of it committed → revoke the lease, for good, and
- * tell the successor to claim. Before the revocation it can be called off; after it this is no writer any more.
+ * Handover: pause → the successor durably has everything, all of it committed, no reply waits → revoke the lease, for good,
+ * and tell the successor to claim. Before the revocation it can be called off; after it this is no writer any more.
  * A writer that resigns does only the last step. Its uncommitted frames then fare as in a failover.
  */
 
@@ -221,13 +221,13 @@ export class Writer {
   }
 
   /** True once the role is given away: the lease is revoked and this is no writer any more. */
-  finishHandover(nowMs: number): boolean {
+  finishHandover(nowMs: number, isSettled: boolean): boolean {
     const handover = this.#handover;
     if (handover === undefined) return false;
     const { log, out } = this.#context;
     const member = this.#document().members.find((each) => each.nodeId === handover.successor);
     const isReady = member !== undefined && this.#durableOf(member) === log.lastIndex;
-    if (isReady && log.commit === log.lastIndex) {
+    if (isReady && isSettled && log.commit === log.lastIndex) {
       this.giveRoleTo(handover.successor);
       return true;
     }

@@ -611,7 +611,8 @@ export class Dispatcher {
     if (suspension !== undefined) return suspension;
     // EXEC writes nothing if a watched key has changed.
     const isVoid = spec.name === "exec" && client.isWatchBroken;
-    const held = effect === "write" && !isVoid ? this.#authority.admit(client) : undefined;
+    const held =
+      effect === "write" && !isVoid ? this.#authority.admit(client) : this.#authority.admitRead();
     if (held === undefined) this.effect = effect;
     return held;
   }

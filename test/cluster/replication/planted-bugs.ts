@@ -187,8 +187,8 @@ export const PLANTED_BUGS: readonly PlantedBug[] = [
   {
     name: "a writer goes on after a handover that it has announced",
     file: "member.ts",
-    correct: "if (!writer.finishHandover(nowMs)) return;",
-    wrong: "writer.finishHandover(nowMs);\n    return;",
+    correct: "if (!writer.finishHandover(nowMs, isSettled)) return;",
+    wrong: "writer.finishHandover(nowMs, isSettled);\n    return;",
   },
 ];
 

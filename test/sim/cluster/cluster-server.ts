@@ -183,8 +183,9 @@ export class ClusterServer {
           this.termCount++;
           observer.onServe(this, epoch);
         },
-        onPause: () => undefined,
-        onResume: () => undefined,
+        onPause: () => this.#server?.setHandingOver(true),
+        onResume: () => this.#server?.setHandingOver(false),
+        isSettled: () => this.#server?.isSettled ?? true,
         onStepDown: () => {
           if (archiver?.status.isArchiving) life.exit(new Error("a deposed writer still archives"));
           return this.#server!.suspend();

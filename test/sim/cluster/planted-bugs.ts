@@ -113,8 +113,8 @@ export const CLUSTER_BUGS: readonly ClusterBug[] = [
   {
     name: "a read is answered without a lease",
     file: "src/execution/node-authority.ts",
-    correct: "if (!confirmsAllReads() && authority.isLeaseValid) return 0;",
-    wrong: "if (!confirmsAllReads()) return 0;",
+    correct: "if (!this.#needsRound) return 0;",
+    wrong: "if (!this.#options.confirmsAllReads()) return 0;",
     theme: "cut off",
     isRare: true,
   },
