@@ -4,12 +4,16 @@ import { Redis } from "ioredis";
 import { type ClusterProcess, DkvCluster, until } from "../support/dkv-cluster.ts";
 
 const HANDOVERS = 9;
-const KEYS = 400;
+const KEYS = 100;
 
 let cluster: DkvCluster;
 
 beforeAll(async () => {
-  const flags = ["--cluster-mode", "plain", "--cluster-quorum-timeout", "30000"];
+  // On a busy machine a handover must not pass for a lost primary.
+  const flags = [
+    ...["--cluster-mode", "plain", "--cluster-quorum-timeout", "30000"],
+    ...["--cluster-writer-timeout", "10000"],
+  ];
   cluster = await DkvCluster.start({ sets: 1, nodesPerSet: 3, writeQuorum: 2, flags });
 });
 

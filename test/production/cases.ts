@@ -287,10 +287,12 @@ export const CASES: Readonly<Record<string, Case>> = {
 
   async Gateways(lab, [add, drop]) {
     const onMachine = (line: string) => line.replace("app1", "db4");
+    const [rotateSecret] = SECTIONS.get("Change the other secrets")!;
     await lab.machines.boot(["db4"]);
-    await twice(lab, async (carryOut) => {
+    await twice(lab, async (carryOut, round) => {
       await lab.planned(() => carryOut(add, onMachine));
       await lab.machines.run("db4", "systemctl is-active dkv-gateway");
+      if (round === 2) await lab.planned(() => lab.follow(rotateSecret));
       assert.match(await lab.cli("-h db1 INFO dkv"), /cluster_gateways:1/);
       await lab.planned(() => carryOut(drop, onMachine));
       await lab.machines.run("db4", "! systemctl is-active dkv-gateway");
