@@ -65,7 +65,13 @@ async function lookThrough(context: Context, machines: readonly MachineFolder[])
     (path) => path.includes("/") && !machines.some(({ host }) => path.startsWith(`${host}/`)),
   );
   const cluster = site.openCluster(folder.with(others.map((path) => [path, undefined])));
-  return await cluster.look().finally(() => cluster.close());
+  try {
+    // Without the check's trials, nodes show a ZooKeeper server for some seconds after its end.
+    await cluster.check();
+    return await cluster.look();
+  } finally {
+    cluster.close();
+  }
 }
 
 /** Throws ToolError if a machine that is to be replaced still works. */
