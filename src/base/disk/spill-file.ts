@@ -4,7 +4,7 @@
  * Each read verifies its whole block, by a checksum that stays in memory.
  */
 
-import { createCipheriv } from "node:crypto";
+import { createCipheriv, createHmac } from "node:crypto";
 import { DiskError } from "../errors.ts";
 import { notePassing } from "../memory/passing-buffer.ts";
 import { freeBuffer } from "../memory/slab-pool.ts";
@@ -15,6 +15,7 @@ export const SPILL_KEY_BYTES = 32;
 /** One slow client keeps a whole file. */
 const FILE_BLOCKS = 2048;
 const CIPHER_BLOCK_BYTES = 16;
+const NAME_DIGITS = 24;
 
 export interface SpillFileParts {
   readonly fileSystem: FileSystem;
@@ -122,8 +123,12 @@ export class SpillFile {
   }
 
   #open(): Extent {
-    const { fileSystem, directory } = this.#parts;
-    const file = fileSystem.open(`${directory}/input.tmp`, "create");
+    const { fileSystem, directory, key } = this.#parts;
+    // A gateway shares its directory with other programs, which cannot foresee this name.
+    const name = createHmac("sha256", key)
+      .update(`${++this.#lastNonce}`)
+      .digest("hex");
+    const file = fileSystem.open(`${directory}/dkv-${name.slice(0, NAME_DIGITS)}.tmp`, "create");
     fileSystem.remove(file.path);
     this.#extents.push({ file, freeBlocks: [], blockCount: 0 });
     return this.#extents.at(-1)!;

@@ -93,3 +93,15 @@ test.each([0, 999, 1000, 1999])("SpillFile returns no block whose byte %d has ch
   flipBit(block.extent.file, at);
   expect(() => file.read(block, at, 1)).toThrow("other bytes than were written");
 });
+
+test("SpillFile gives its files names that no other program uses in the same directory", () => {
+  const fileSystem = new MemoryFileSystem();
+  const open = spyOn(fileSystem, "open");
+  const file = memorySpill(MIB, fileSystem);
+  for (const _ of [1, 2]) {
+    file.give(file.take()!);
+    file.tidy();
+  }
+  expect(new Set(open.mock.calls.map(([path]) => path)).size).toBe(2);
+  expect(fileSystem.list("/spill")).toEqual([]);
+});
