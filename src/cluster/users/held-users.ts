@@ -310,8 +310,9 @@ export class HeldUsers {
   #dueLenders(): string[] {
     const { topology, nodeId, port, isGateway } = this.#options;
     if (!isGateway || this.#tickCount++ % 2 !== 0) return [];
-    const ids = topology.value.othersThan(nodeId).map(({ id }) => id);
-    const linked = ids.filter((id) => port.isLinked(id));
+    // A node without a session at the coordinator is shown as failed, and may still serve.
+    const { nodes, spares } = topology.value;
+    const linked = [...nodes, ...spares].map(({ id }) => id).filter((id) => port.isLinked(id));
     const ring = [...linked.filter((id) => id > nodeId), ...linked.filter((id) => id < nodeId)];
     return ring.filter((id, at) => at < LENDERS_MAX || !this.#borrowedMs.has(id));
   }

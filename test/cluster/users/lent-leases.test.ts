@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import { FENCE_MS } from "../../../src/cluster/users/user-lease.ts";
-import { UsersWorld } from "./users-world.ts";
+import { idOf, UsersWorld } from "./users-world.ts";
 
 const GATEWAY = 3;
 
@@ -49,4 +49,32 @@ test("the first user of a cluster waits for a gateway that is cut off", () => {
   world.cutOff(GATEWAY);
   world.settled(world.setUser(0, "alice"));
   expect(held.isCurrent).toBe(false);
+});
+
+test("a gateway borrows from nodes that have lost their sessions, since these still serve", () => {
+  const world = withGateway();
+  for (const index of [0, 1, 2]) world.setCoordinator(index, false);
+  for (const index of [0, 1, 2]) world.setPresent(index, false);
+  world.pass(2 * FENCE_MS);
+  expect([0, GATEWAY].map((index) => world.admits(index, "alice"))).toEqual([true, true]);
+});
+
+test("a loan ends with its link, since the lender may restart and forget it", () => {
+  const world = withGateway();
+  const admissions = [0, 1, 2].map((index) => {
+    world.nodes[GATEWAY]!.onLinkLost!(idOf(index));
+    return world.admits(GATEWAY, "alice");
+  });
+  expect(admissions).toEqual([true, true, false]);
+});
+
+test("a gateway takes no loan for users that it lacks", () => {
+  const world = withGateway();
+  world.cutOff(GATEWAY);
+  world.settled(world.deleteUser(0, "alice"));
+  const { version, usersVersion } = world.document!;
+  const askedMs = world.clock.monotonicMs();
+  const loan = { ms: FENCE_MS, usersVersion };
+  world.nodes[GATEWAY]!.receiver!(idOf(0), { isAnswer: true, version, askedMs, loan });
+  expect(world.admits(GATEWAY, "alice")).toBe(false);
 });

@@ -19,6 +19,7 @@ export interface UsersNode {
   readonly users: ClusterUsers;
   lines: StoredLines;
   receiver: UserReceiver | undefined;
+  onLinkLost?: ((nodeId: string) => void) | undefined;
   /** Messages arrive only between nodes of the same side. */
   side: number;
   hasCoordinator: boolean;
@@ -84,8 +85,9 @@ export class UsersWorld extends CoordinatedWorld {
     const users = new ClusterUsers({
       ...{ coordinator, clock, logger, topology, nodeId: id, admitted, isGateway },
       port: {
-        start: (receiver) => {
+        start: (receiver, onLost) => {
           node.receiver = receiver;
+          node.onLinkLost = onLost;
         },
         send: (to, message) => this.#send(node, this.#nodeOf(to), message),
         isLinked: (to) => this.#areLinked(node, this.#nodeOf(to)),
