@@ -102,6 +102,8 @@ export class MemoryKeeper {
   #compiledDroppedMs = Number.NEGATIVE_INFINITY;
   /** Each wide segment gets one try. */
   #maySwap = false;
+  /** See MemoryGuard. The bytes that clients hold are added to it. */
+  aimBytes = Number.POSITIVE_INFINITY;
   /** Called every few milliseconds of a long turn, and with `willPause` before a full collection. */
   onBusy: ((willPause: boolean) => void) | undefined = undefined;
   /** Called before each look, with the delay of its timer. A second timer would double the wake-ups of an idle server. */
@@ -243,6 +245,8 @@ export class MemoryKeeper {
     this.onBusy?.(false);
     const cachedBytes = segments.writtenBytes + blocks.slabBytes + images.slabBytes;
     const swappedBytes = segments.growingWide?.swap === undefined ? 0 : segments.writtenBytes;
+    // A forwarded value is in memory twice.
+    this.#guard.aimBytes = this.aimBytes + 2 * this.#parts.account.heldBytes;
     this.#guard.look(cachedBytes - swappedBytes + this.#overdrawnBytes);
     this.#measure();
     // A process that is far above its limit would pay for ever, and gain nothing.

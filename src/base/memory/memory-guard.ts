@@ -6,6 +6,8 @@
  *   0 ──────────── WATCHED ──────────────── CRITICAL ───── budget
  *     left alone      a young collection       a full one as well, when it is due
  *                     per GROWTH
+ *
+ * A process that should stay far below its budget has an aim. The aim takes the budget's place, and rises with the live data.
  */
 import type { Clock, Timer } from "../clock.ts";
 import type { ProcessMemory } from "./process-memory.ts";
@@ -26,10 +28,13 @@ export const AMPLE_BYTES = 256 << 20;
 const PATIENT_LOOKS = 20;
 /** With less room, the heap is trimmed after a collection. Its holes add up to some tens of MiB, whatever the budget. */
 const SHORT_ROOM_BYTES = 56 << 20;
+/** The aim is at least so many times the live bytes. */
+const AIM_PER_LIVE = 1.3;
 
 export class MemoryGuard {
   readonly #memory: ProcessMemory;
   budgetBytes: number;
+  aimBytes = Number.POSITIVE_INFINITY;
   #timer: Timer | undefined = undefined;
   /** Resident bytes after the last collection, or fewer since. */
   #lowBytes = 0;
@@ -67,28 +72,30 @@ export class MemoryGuard {
 
   /** Collects garbage if it is due. Called about every ten milliseconds while there is work. `keptBytes` are known to be no garbage. */
   look(keptBytes = 0): void {
+    const aimBytes = Math.max(this.aimBytes, this.#liveBytes * AIM_PER_LIVE);
+    const budgetBytes = Math.min(this.budgetBytes, aimBytes);
     if (this.#hasHoles && this.isShort) {
-      const isThorough = this.#lowBytes > this.budgetBytes * PURGED_SHARE;
+      const isThorough = this.#lowBytes > budgetBytes * PURGED_SHARE;
       this.#hasHoles = this.#memory.trimHeap?.(isThorough) === false;
     }
     const resident = this.#usedBytes();
-    this.isShort = this.budgetBytes - resident < SHORT_ROOM_BYTES;
+    this.isShort = budgetBytes - resident < SHORT_ROOM_BYTES;
     this.#lowBytes = Math.min(this.#lowBytes, resident);
     this.#liveBytes = Math.min(this.#liveBytes + keptBytes - this.#keptBytes, resident);
     this.#keptBytes = keptBytes;
-    if (resident < this.budgetBytes * WATCHED_SHARE) return;
-    const growth = this.budgetBytes * GROWTH_SHARE;
+    if (resident < budgetBytes * WATCHED_SHARE) return;
+    const growth = budgetBytes * GROWTH_SHARE;
     // A process that is over its budget even without garbage has no room to defend.
-    const roomBytes = Math.abs(this.budgetBytes - this.#liveBytes);
+    const roomBytes = Math.abs(budgetBytes - this.#liveBytes);
     const garbageBytesMax = Math.max(growth, roomBytes * GARBAGE_SHARE);
     const isDue = resident > this.#liveBytes + garbageBytesMax;
     // Near the budget, too, young collections come before a full one is due.
     const youngBytesMax = Math.min(growth, garbageBytesMax / 3);
-    this.#dueLooks = resident > this.budgetBytes * CRITICAL_SHARE && isDue ? this.#dueLooks + 1 : 0;
-    if (this.#dueLooks > (this.budgetBytes - resident > AMPLE_BYTES ? PATIENT_LOOKS : 0)) {
+    this.#dueLooks = resident > budgetBytes * CRITICAL_SHARE && isDue ? this.#dueLooks + 1 : 0;
+    if (this.#dueLooks > (budgetBytes - resident > AMPLE_BYTES ? PATIENT_LOOKS : 0)) {
       this.#dueLooks = 0;
       this.onFullDue?.();
-      this.#memory.collect(resident > this.budgetBytes * PURGED_SHARE);
+      this.#memory.collect(resident > budgetBytes * PURGED_SHARE);
       this.fullCollections++;
       this.#hasHoles = true;
       this.#liveBytes = this.#lowBytes = this.#usedBytes();

@@ -102,3 +102,16 @@ test.each([
   for (let look = 0; look < 10; look++) lookAt(mib << 20);
   expect(state.trims).toEqual(trims);
 });
+
+test("MemoryGuard with an aim collects far below its budget, and lets live data grow beyond the aim", () => {
+  const { guard, state, lookAt } = guardOf();
+  guard.aimBytes = 100;
+  state.afterYoung = state.afterFull = 60;
+  lookAt(80);
+  expect([guard.fullCollections, state.resident]).toEqual([1, 60]);
+  state.afterYoung = state.afterFull = 300;
+  for (const resident of [300, 300, 310, 330]) lookAt(resident);
+  expect(guard.fullCollections).toBe(2);
+  lookAt(340);
+  expect(guard.fullCollections).toBe(3);
+});
