@@ -130,9 +130,9 @@ const CAMPAIGNS = {
     about:
       "those queues and four libraries through a gateway: each command once; needs a JDK, Maven and Go",
     run() {
-      const faults = ["test/workers/main.ts", "--gateway", "--handovers", "0", "--silences", "5"];
-      run("run-campaign.mjs", [...faults, "--kills", "5"]);
-      run("run-campaign.mjs", [...faults, "--kills", "20", "--tuned"]);
+      const faults = ["--gateway", "--kills", "20", "--handovers", "0", "--silences", "5"];
+      run("run-campaign.mjs", ["test/workers/main.ts", ...faults]);
+      run("run-campaign.mjs", ["test/workers/main.ts", ...faults, "--tuned"]);
     },
   },
 };
