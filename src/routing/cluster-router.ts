@@ -57,9 +57,11 @@ import {
 import type { Forwarder, ForwardUnit, RoutedNode } from "./forward-unit.ts";
 import { Forwarding, SLOT_NOT_SERVED } from "./forwarding.ts";
 import {
+  GATEWAY_HOLD_MS,
   isForPrimary,
   MIXED_DIRECTIVES,
   NOT_AT_GATEWAY,
+  needsPrimary,
   placeOfDirectives,
 } from "./gateway/gateway-route.ts";
 import type { ForwardPlan, Lane } from "./lane.ts";
@@ -242,7 +244,8 @@ export class ClusterRouter implements Router {
       clock,
       logger: parts.logger,
       writerTimeoutMs: () => config.get("cluster-writer-timeout"),
-      holdMs: () => config.get("cluster-quorum-timeout"),
+      holdMs: () =>
+        Math.max(config.get("cluster-quorum-timeout"), node.isGateway ? GATEWAY_HOLD_MS : 0),
       topology: node.topology,
       forwarder,
       sender: parts.sender,
@@ -747,11 +750,7 @@ export class ClusterRouter implements Router {
     const watched = watchedSlotOf(client, this.#isPlain, this.#slotHash);
     let slot = slotOfTransaction(transaction, this.#isPlain, this.#slotHash);
     if (slot === NO_SLOT) slot = watched;
-    const goesOn = (spec: CommandSpec) =>
-      spec.isScript ||
-      isForPrimary(spec, this.#node.topology) ||
-      (this.#isPlain && spec.name === "config|set");
-    if (slot === NO_SLOT && this.#node.isGateway && transaction.specs.some(goesOn))
+    if (slot === NO_SLOT && this.#node.isGateway && needsPrimary(transaction, this.#node.topology))
       slot = PLAIN_SLOT;
     if (slot === SEVERAL_SLOTS || (watched !== NO_SLOT && watched !== slot))
       return refuse(() => CROSS_SLOT);

@@ -47,8 +47,12 @@ const STORE_RANDOM_BYTES = 24;
 const SEGMENT_BYTES = 64 * 1024;
 const SEGMENT_COUNT = 4;
 const POLL_MS = 20;
+/** Full collections begin at three quarters of it. Left alone, garbage takes a gateway to 190 MiB. */
+const AIM_BYTES = 168 * 2 ** 20;
 const UNLINKED =
   "TRYAGAIN this gateway reaches no node that can confirm its users: read the gateway's log";
+const NO_SPILL =
+  "dir is missing, full or not writable, so slow clients keep their bytes in memory, and may hold up others: choose another with --dir";
 const NO_PASSWORD =
   "the nodes have requirepass, and this gateway would let clients in without a password: give it the same requirepass";
 
@@ -145,6 +149,7 @@ export class GatewayServer implements RunningNode {
     const servedSets = new ServedSets({ nodeId: id, topology, forwarder, clock, linkTo });
     this.#servedSets = servedSets;
     this.#keeper = new MemoryKeeper(parts, storeLog.store);
+    this.#keeper.aimBytes = AIM_BYTES;
     this.server = new Server({
       ...serverOptions(parts),
       store: storeLog.store,
@@ -181,6 +186,7 @@ export class GatewayServer implements RunningNode {
   async #serve(): Promise<void> {
     const { clock } = this.#parts;
     const { users } = this.server.context;
+    this.#tryDirectory();
     users.unconfirmed = UNLINKED;
     await this.#users.start(users);
     while (!this.#isReady) await sleep(clock, POLL_MS);
@@ -188,6 +194,14 @@ export class GatewayServer implements RunningNode {
       throw new StartupError(NO_PASSWORD);
     this.#keeper.onTimer = (lateMs) => this.server.stalls.sample(lateMs);
     this.server.listen();
+  }
+
+  #tryDirectory(): void {
+    const { config, directory, logger } = this.#parts;
+    const spill = this.server.context.spill!;
+    const block = spill.take();
+    if (block !== undefined) spill.give(block);
+    else if (config.get("max-spill") > 0) logger.child("server").warn({ dir: directory }, NO_SPILL);
   }
 
   get #isReady(): boolean {
@@ -247,8 +261,10 @@ export class GatewayServer implements RunningNode {
     if (isBarred === users.isBarred) return;
     users.isBarred = isBarred;
     this.#link();
+    if (!isBarred) return;
+    this.#log.warn({}, `the gateway closes its clients, since ${obstacle}`);
     // Subscribers would wait in silence.
-    if (isBarred) this.server.killSessions();
+    this.server.killSessions();
   }
 
   #outageCauses(): string[] {

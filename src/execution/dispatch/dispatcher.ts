@@ -376,7 +376,9 @@ export class Dispatcher {
     if (this.#topology?.isPlain === true && isShownBySender(client, spec)) return;
     // Shown when it began to wait.
     if (this.#server.blockedClients.isWaiting(client)) return;
-    const nowMs = this.#store.pipeline.time.timestampAt(this.#store.nowMs);
+    // A replica's store has the time of its last frame, and that of a gateway has none.
+    const { replica, pipeline, nowMs: logMs } = this.#store;
+    const nowMs = replica ? this.#server.clock.wallMs() : pipeline.time.timestampAt(logMs);
     feedMonitors(this.#server, { address: client.address, database }, request, nowMs);
   }
 

@@ -211,8 +211,9 @@ function registerReplication({ gauge }: SeriesRegistrar): void {
     (scrape) => {
       const { replication, context } = scrape;
       if (replication === undefined) return [];
-      const { setId, role, phase, admission } = replication;
-      const node = context.cluster!.id;
+      const { setId, phase, admission } = replication;
+      const { id: node, isGateway } = context.cluster!;
+      const role = isGateway ? "gateway" : replication.role;
       return [{ labels: { node, set: setId, role, phase, writes: admission }, value: 1 }];
     },
   );

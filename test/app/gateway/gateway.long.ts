@@ -72,7 +72,11 @@ test("a gateway founds no cluster, and waits for one", async () => {
   await cluster.nodes[1]!.untilLogged("2 of 3 have joined");
   cluster.add();
   await first.untilReady();
-  second = await cluster.addGateway();
+  second = await cluster.addGateway(["--dir", `${first.directory}/missing`, "--timeout", "9999"]);
+  expect([first, second].map(({ output }) => output.includes("dir is missing"))).toEqual([
+    false,
+    true,
+  ]);
   await untilWhole();
   expect(await first.ask("SET", "key", "value")).toBe("OK");
   expect(await second.ask("GET", "key")).toBe("value");
@@ -92,9 +96,12 @@ test("a gateway shows itself as a primary, with the data's figures and the clust
   for (const line of ["role:master", "db19:keys=2,", "maxmemory_policy:volatile-lru", "loading:0"])
     expect(info).toContain(line);
   expect(info).toContain("cluster_role:gateway");
+  const metrics = await (await fetch(`http://127.0.0.1:${first.httpPort}/metrics`)).text();
+  expect(metrics.match(/(?<=_info\{.*role=")\w+/g)).toEqual(["master", "gateway"]);
   expect(role).toEqual(["master", 0, []]);
   expect(hello).toContain("master");
   expect(policy).toEqual(["maxmemory-policy", "volatile-lru"]);
+  expect(await second.ask("CONFIG", "GET", "timeout")).toEqual(["timeout", "9999"]);
 });
 
 test("each command gets the primary's reply at a gateway", async () => {
@@ -138,6 +145,28 @@ test("CONFIG SET at a gateway reaches the nodes and the other gateway, and keysp
   expect(await first.ask("CONFIG", "SET", "maxclients", "9000")).toBe("OK");
   expect(await (await primary()).ask("CONFIG", "GET", "maxclients")).not.toContain("9000");
   await second.ask("CONFIG", "SET", "notify-keyspace-events", "");
+});
+
+test("CONFIG SET in a transaction goes to the same place as outside of it", async () => {
+  for (const name of ["maxclients", "slowlog-max-len"])
+    await first.pipeline([["MULTI"], ["CONFIG", "SET", name, "777"], ["EXEC"]]);
+  const has = async (place: ClusterProcess, name: string) =>
+    `${await place.ask("CONFIG", "GET", name)}`.endsWith(",777");
+  const node = await primary();
+  expect([await has(first, "maxclients"), await has(node, "maxclients")]).toEqual([true, false]);
+  expect(await has(node, "slowlog-max-len")).toBe(true);
+});
+
+test("MONITOR at a gateway shows its own commands and the forwarded ones, with their time", async () => {
+  const monitor = await connect(first);
+  await askValue(monitor, "MONITOR");
+  const sinceSeconds = Math.floor(Date.now() / 1000);
+  for (const name of ["ECHO", "GET"]) {
+    await first.ask(name, "shown");
+    const line = `${await nextValue(monitor)}`;
+    expect(line).toEndWith(`"${name}" "shown"`);
+    expect(Number.parseFloat(line)).toBeGreaterThanOrEqual(sinceSeconds);
+  }
 });
 
 test("CLIENT LIST, UNBLOCK and KILL reach the clients of a gateway from everywhere", async () => {
@@ -192,14 +221,17 @@ test("a frozen gateway blocks no change of the users, and then serves neither th
   expect(await nextValue(reader!)).toBe("new");
 });
 
-test("a write that waits at a silent primary gets its reply from the successor, and runs once", async () => {
+test("a write that waits at a silent primary gets its reply from the successor, and runs once; a message is not repeated", async () => {
   await untilWhole();
   const node = await primary();
-  const client = await connect(first);
+  const [client, publisher] = [await connect(first), await connect(first)];
+  await askValue(await connect(second), "SUBSCRIBE", "silent");
   expect(await askValue(client, "INCR", "silent")).toBe(1);
   node.signal("SIGSTOP");
   try {
+    publisher.send(encodeRequest(["PUBLISH", "silent", "once"]));
     expect(await askValue(client, "INCR", "silent")).toBe(2);
+    expect(await nextValue(publisher)).toBe(0);
   } finally {
     node.signal("SIGCONT");
   }
@@ -261,6 +293,36 @@ test("a gateway serves while ZooKeeper is away", async () => {
   await untilWhole();
 });
 
+test("a gateway holds commands for longer than a replica does, and drops those whose client has given up", async () => {
+  const [server] = cluster.zookeeper.servers;
+  const node = await primary();
+  const replica = cluster.nodes.find((each) => each !== node)!;
+  const [client, waiter, hasty] = await Promise.all([first, first, first].map(connect));
+  await first.ask("RPUSH", "held:jobs", "job");
+  await first.ask("CONFIG", "SET", "cluster-quorum-timeout", "3000");
+  server!.pause();
+  try {
+    await node.kill();
+    await until("the gateway has noticed it", async () =>
+      /^-TRYAGAIN/.test(`${await replica.ask("INCR", "held:probe")}`),
+    );
+    client!.send(encodeRequest(["INCR", "held"]));
+    waiter!.send(encodeRequest(["BLPOP", "held:jobs", "0"]));
+    hasty!.send(encodeRequest(["INCR", "held:hasty"]));
+    for (const _ of [1, 2]) expect(await replica.ask("INCR", "held")).toStartWith("-TRYAGAIN");
+    hasty!.close();
+    await first.ask("PING");
+  } finally {
+    server!.go();
+    node.launch();
+  }
+  expect(await nextValue(client!)).toBe(1);
+  expect(await nextValue(waiter!)).toEqual(["held:jobs", "job"]);
+  await untilWhole();
+  expect(await first.ask("GET", "held:hasty")).toBeNull();
+  await first.ask("CONFIG", "SET", "cluster-quorum-timeout", "30000");
+});
+
 test("large values pass, beside many clients and one that reads nothing", async () => {
   const value = "v".repeat(20 * 2 ** 20);
   const client = await connect(first);
@@ -290,5 +352,5 @@ test("a gateway that stops answers the commands that are on their way, and a dea
   await second.kill();
   await untilWhole();
   expect(await node.ask("ACL", "DELUSER", "kept")).toBe(1);
-  expect(readdirSync(second.directory)).toEqual([]);
+  expect(readdirSync(first.directory)).toEqual([]);
 });

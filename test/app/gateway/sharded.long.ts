@@ -118,6 +118,7 @@ test("a gateway refuses to serve while an older node is there, and serves again 
   await until("the gateway sees it", async () => (await gateway.readiness()).includes("0.12.0"));
   expect(await nextValue(subscriber)).toBe("(closed)");
   expect(await gateway.ask("GET", "key:0")).toContain("runs dkv 0.12.0, which has no gateways");
+  expect(gateway.output).toContain("closes its clients");
   await old.stop();
   old.preload = undefined;
   old.launch();

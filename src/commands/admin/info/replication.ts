@@ -108,7 +108,8 @@ const ALONE: readonly InfoField[] = [
 ];
 
 function roleFields(server: ServerContext, status: ReplicationStatus, client?: Client) {
-  if (client !== undefined && isShownAsPrimary(server, client)) return ALONE;
+  if (client === undefined ? server.cluster!.isGateway : isShownAsPrimary(server, client))
+    return ALONE;
   if (status.isServing) return writerFields(status);
   return replicaFields(status, server.config.get("replica-priority"));
 }
