@@ -8,8 +8,8 @@ import { SocketLinks } from "../../support/socket-links.ts";
 import { type ClusterMember, StaticCluster } from "../../support/static-cluster.ts";
 import { partsOf } from "../../support/store-parts.ts";
 
-/** What the link loses. After "link" the writer does not notice the loss, and its parked commands stay. */
-export type Loss = "request" | "reply" | "link";
+/** What the link loses. After "link" the writer does not notice the loss, and its parked commands stay. "silence" loses the request, but the link lasts. */
+export type Loss = "request" | "reply" | "link" | "silence";
 
 export class BrokenLinks extends SocketLinks {
   /** One for each of the next messages with numbered units. */
@@ -30,9 +30,9 @@ export class BrokenLinks extends SocketLinks {
       link.execute = (units, isCrowded) => {
         this.questionCount += units.filter(({ kind }) => kind === "outcomes").length;
         const loss = units.some(({ number }) => number) ? this.losses.shift() : undefined;
-        if (loss !== undefined) this.breakLinks(id);
+        if (loss !== undefined && loss !== "silence") this.breakLinks(id);
         if (loss === "link") link.close = () => undefined;
-        if (loss !== "request") execute(units, isCrowded);
+        if (loss !== "request" && loss !== "silence") execute(units, isCrowded);
         if (loss !== undefined) this.onLoss?.();
       };
       return link;

@@ -10,7 +10,7 @@ import { BrokenLinks, startEpoch, startWithReceipts } from "./broken-links.ts";
 
 const OK = "+OK\r\n";
 const NIL = "$-1\r\n";
-const links = new BrokenLinks();
+const links = new BrokenLinks({ timeoutMs: 3_600_000 });
 let cluster: StaticCluster;
 let writer: ClusterMember;
 let direct: RawConnection;
@@ -138,11 +138,20 @@ test("replies beyond one answer come with further questions", async () => {
   await ask(direct, ...jobs.map((job) => `RPUSH jobs ${job}`));
   const { questionCount } = links;
   const others = await Promise.all(jobs.map(() => RawConnection.open(forwarder().port)));
-  links.losses.push("reply");
-  const replies = await Promise.all(others.map((other) => ask(other, "LPOP jobs")));
+  const { authority, server } = writer;
+  const { statistics } = server.context;
+  const { commands } = statistics;
+  // All replies wait for a round, until the link has broken.
+  authority.isLeaseValid = false;
+  const asked = Promise.all(others.map((other) => ask(other, "LPOP jobs")));
+  await until("all have run", async () => statistics.commands === commands + jobs.length);
+  authority.isLeaseValid = true;
+  links.breakLinks(writer.id);
+  const replies = await asked;
+  for (const confirm of authority.rounds.splice(0)) confirm(true);
   for (const other of others) other.close();
   expect(replies.flat().sort()).toEqual(jobs.map(bulk));
-  expect(links.questionCount).toBeGreaterThan(questionCount);
+  expect(links.questionCount).toBeGreaterThan(questionCount + 1);
 });
 
 test("a reply that is too long for the log becomes an error which says that the command has run", async () => {
@@ -198,6 +207,15 @@ test("the writer of a later epoch finds the receipts of an earlier one", async (
   };
   expect(await ask(client, "INCR n", "INCR n")).toEqual([":1\r\n", ":2\r\n"]);
   expect(await ask(direct, "GET n")).toEqual([bulk("2")]);
+});
+
+test("a write at a silent writer is recalled once a later epoch shows", async () => {
+  links.losses.push("silence");
+  links.onLoss = () => {
+    cluster.elect(0, 0);
+    startEpoch(writer);
+  };
+  expect(await ask(client, "INCR n")).toEqual([":1\r\n"]);
 });
 
 test("a write for an epoch of which no frame has survived is sent again", async () => {

@@ -123,3 +123,15 @@ test("a fenced command takes the later ones of its lane along, so that none over
   expect(await Promise.all(send(1, "INCR n", "INCR n"))).toEqual(["refused", "refused"]);
   expect(await Promise.all(send(1, "INCR n"))).toEqual([":1\r\n"]);
 });
+
+test("a parked write is refused after the reply to an earlier read was withdrawn", async () => {
+  const { authority, config } = writer;
+  await ask(direct, "CLIENT PAUSE 600000 WRITE");
+  config.set([["cluster-quorum-timeout", "100"]]);
+  authority.isLeaseValid = false;
+  const [read, written] = send(1, "GET n", "INCR n");
+  await read;
+  authority.isLeaseValid = true;
+  await ask(direct, "CLIENT UNPAUSE");
+  expect([await read, await written]).toEqual(["refused", "refused"]);
+});

@@ -1,6 +1,7 @@
 /** Logs with the frame that dkv 0.2.0 wrote for a key beyond 65,535 bytes: the start, `check`, and `repair`. */
 import { describe, expect, test } from "bun:test";
 import { runRepair } from "../../../src/app/directory/repair-command.ts";
+import { RECEIPT_FORMAT } from "../../../src/base/record/formats.ts";
 import { RecordType } from "../../../src/base/record/record.ts";
 import { cutLog } from "../../../src/store/repair/cut-log.ts";
 import { listGivenUp } from "../../../src/store/repair/given-up.ts";
@@ -92,6 +93,25 @@ test("a start and check name the poisoned frame, and the start leaves the log as
   const log = `${DIRECTORY}/wal/000000000001.log`;
   expect(disk.image().get(log)).toEqual(image.get(log)!);
   expect(checkOf(disk)).toMatchObject({ poisonedFrame: frame, damageCount: 1 });
+});
+
+test("a cut lists no key for a receipt, and keeps those before it", async () => {
+  const logReceipt = async (store: Store): Promise<void> => {
+    const bytes = Buffer.from("+OK\r\n");
+    const reply = { number: 1, bytes, start: 0, end: bytes.length };
+    partsOf(store).log.raiseFormat(RECEIPT_FORMAT);
+    await inFrame(store, () =>
+      store.receipts.append({ sender: 1, ...reply, earlier: bytes, earlierBytes: 0 }, false),
+    );
+  };
+  const disks = [await poisoned(), await poisoned({ before: logReceipt, after: logReceipt })].map(
+    ({ image }) => new Disk(image),
+  );
+  const [plain, given] = disks.map((disk) => listGivenUp(planOf(disk)!));
+  const { keys, recordCount } = plain!;
+  expect(given).toMatchObject({ keys, recordCount: recordCount + 1, unreadableCount: 0 });
+  cutLog(planOf(disks[1]!)!);
+  expect(await keysAfterStart(disks[1]!, NAMES)).toEqual(["kept"]);
 });
 
 test("a start after a cut drops the later epochs that an unfinished flush has stored", async () => {
