@@ -8,23 +8,30 @@
  *
  * An entry:
  *
- *        0     6  number   of a command, as the sender counts them
- *        6     1  count    of commands from that number on that have this reply; at least 1
- *        7     3  length   of the reply; 0 if it was too long to be logged
+ *        0     1  count    of commands from its number on that have this reply; 1 to 127
+ *        1     3  length   of the reply; 0 if it was too long to be logged
+ *        4     6  number   of a command, as the sender counts them
  *       10     …  reply    in RESP
+ *
+ * A short entry is for the one command whose number follows those of the entry before it. It halves what a pipeline of INCR adds.
+ *
+ *        0     1  128 + the length of the reply
+ *        1     …  reply
  *
  * All integers are little-endian. Replay does not decode the value, so a wrong one costs only the outcome of its commands.
  *
- * Hot: putEntry() or joinEntry() runs for each forwarded write.
+ * Hot: putEntry(), putShortEntry() or joinEntry() runs for each forwarded write.
  */
-import { copyFewBytes, equalBytes, putWord, uint48At } from "../bytes/bytes.ts";
+import { copyFewBytes, equalBytes, putWord, uint48At, wordAt } from "../bytes/bytes.ts";
 
 export const NUMBER_BYTES = 6;
 export const ENTRY_HEAD_BYTES = 10;
 export const RECEIPT_BYTES_MIN = NUMBER_BYTES + ENTRY_HEAD_BYTES;
+export const SHORT_REPLY_BYTES_MAX = 127;
 
-const COUNT_OFFSET = 6;
-const COUNT_MAX = 255;
+const NUMBER_OFFSET = 4;
+const COUNT_MAX = 127;
+const SHORT = 128;
 const TWO_32 = 0x1_0000_0000;
 
 /** Writes a whole number below 2^48. */
@@ -43,26 +50,32 @@ export interface NumberedReply {
   readonly end: number;
 }
 
-const lengthAt = (bytes: Uint8Array, at: number): number =>
-  bytes[at + 7]! | (bytes[at + 8]! << 8) | (bytes[at + 9]! << 16);
+const lengthAt = (bytes: Uint8Array, at: number): number => wordAt(bytes, at) >>> 8;
 
 /** Writes the entry of one command. Returns where it ends. */
 export const putEntry = (target: Uint8Array, at: number, reply: NumberedReply): number => {
   const { number, bytes, start, end } = reply;
-  putNumber48(target, at, number);
-  putWord(target, at + COUNT_OFFSET, 1 | ((end - start) << 8));
+  putWord(target, at, 1 | ((end - start) << 8));
+  putNumber48(target, at + NUMBER_OFFSET, number);
   copyFewBytes(bytes, start, end, target, at + ENTRY_HEAD_BYTES);
   return at + ENTRY_HEAD_BYTES + end - start;
 };
 
-/** Counts a command in the entry at `at`. Returns false unless it follows that entry's commands, and has their reply. */
+/** As putEntry(). REQUIRES: the command follows those of the entry before `at`; at most SHORT_REPLY_BYTES_MAX. */
+export const putShortEntry = (target: Uint8Array, at: number, reply: NumberedReply): number => {
+  const { bytes, start, end } = reply;
+  target[at] = SHORT + end - start;
+  copyFewBytes(bytes, start, end, target, at + 1);
+  return at + 1 + end - start;
+};
+
+/** Counts a command in the entry at `at`. Returns false if that is short or full, or has another reply. REQUIRES: the command follows that entry's. */
 export const joinEntry = (target: Uint8Array, at: number, reply: NumberedReply): boolean => {
-  const { number, bytes, start, end } = reply;
-  const count = target[at + COUNT_OFFSET]!;
-  if (count === COUNT_MAX || lengthAt(target, at) !== end - start) return false;
+  const { bytes, start, end } = reply;
+  const count = target[at]!;
+  if (count >= COUNT_MAX || lengthAt(target, at) !== end - start) return false;
   if (!equalBytes(target, at + ENTRY_HEAD_BYTES, bytes, start, end - start)) return false;
-  if (uint48At(target, at) + count !== number) return false;
-  target[at + COUNT_OFFSET] = count + 1;
+  target[at] = count + 1;
   return true;
 };
 
@@ -85,12 +98,15 @@ export class ReceiptEntries implements NumberedReply {
   /** Returns false at the end, and at an entry that does not fit. */
   next(): boolean {
     const { bytes, end: at } = this;
-    if (at + ENTRY_HEAD_BYTES > this.#limit || bytes[at + COUNT_OFFSET] === 0) return false;
-    this.number = uint48At(bytes, at);
-    this.count = bytes[at + COUNT_OFFSET]!;
-    this.start = at + ENTRY_HEAD_BYTES;
-    this.end = this.start + lengthAt(bytes, at);
-    this.isMalformed = this.end > this.#limit;
+    const head = at < this.#limit ? bytes[at]! : 0;
+    if (head === 0) return false;
+    const isShort = head >= SHORT;
+    const isFirst = this.count === 0;
+    this.number = isShort ? this.number + this.count : uint48At(bytes, at + NUMBER_OFFSET);
+    this.count = isShort ? 1 : head;
+    this.start = at + (isShort ? 1 : ENTRY_HEAD_BYTES);
+    this.end = this.start + (isShort ? head - SHORT : lengthAt(bytes, at));
+    this.isMalformed = this.end > this.#limit || (isShort && isFirst);
     return !this.isMalformed;
   }
 }

@@ -5,7 +5,7 @@
  *   floor      one byte, which is ignored              epoch, index: of the writer's newest frame. The index is 0 without receipts
  *   outcomes   sender, epoch, floor, command numbers   a verdict (1 byte), and an entry for each command that the log has
  *
- * Numbers have 6 bytes, little-endian. Entries are those of base/record/receipt.ts, with the count 1.
+ * Numbers have 6 bytes, little-endian. Entries are those of base/record/receipt.ts, with the count 1, and never short.
  * A node that cannot answer now refuses the unit.
  */
 import { uint48At } from "../../base/bytes/bytes.ts";
@@ -97,9 +97,10 @@ export function decodeAnswer(bytes: Buffer): OutcomeAnswer | undefined {
   const verdict = VERDICTS[bytes[0] ?? -1];
   const replies = new Map<number, Buffer>();
   const entries = new ReceiptEntries(bytes, 1, bytes.length);
-  while (entries.next()) {
-    if (entries.count !== 1 || replies.has(entries.number)) return undefined;
+  let at = 1;
+  for (; entries.next(); at = entries.end) {
+    if (bytes[at] !== 1 || replies.has(entries.number)) return undefined;
     replies.set(entries.number, Buffer.from(bytes.subarray(entries.start, entries.end)));
   }
-  return verdict === undefined || entries.end !== bytes.length ? undefined : { verdict, replies };
+  return verdict === undefined || at !== bytes.length ? undefined : { verdict, replies };
 }

@@ -15,6 +15,8 @@ import {
   type NumberedReply,
   putEntry,
   putNumber48,
+  putShortEntry,
+  SHORT_REPLY_BYTES_MAX,
 } from "../../base/record/receipt.ts";
 import { alignRecord, RECORD_HEADER_BYTES, RecordType } from "../../base/record/record.ts";
 import type { Memtable } from "../../lsm/memtable/memtable.ts";
@@ -48,6 +50,8 @@ export class ReceiptWriter {
   #last = 0;
   #free = 0;
   #end = 0;
+  /** The number after those of the last entry. */
+  #nextNumber = 0;
 
   constructor(parts: UnitParts, records: { readonly unit: OpenUnit; isFreeing: boolean }) {
     this.#log = parts.log;
@@ -79,9 +83,9 @@ export class ReceiptWriter {
    */
   append(receipt: Receipt, isFreeing: boolean): void {
     const log = this.#log;
-    const { sender, earlier, earlierBytes } = receipt;
+    const { sender, number, earlier, earlierBytes } = receipt;
     const isOpen = this.#frameIndex === log.openIndex && this.#sender === sender;
-    if (!isOpen || earlierBytes > 0 || !joinEntry(log.active.bytes, this.#last, receipt)) {
+    if (!isOpen || earlierBytes > 0 || number !== this.#nextNumber || !this.#addNext(receipt)) {
       const bytes = earlierBytes + ENTRY_HEAD_BYTES + receipt.end - receipt.start;
       if (!isOpen) this.#lay(sender, bytes, isFreeing);
       else if (this.#free + bytes > this.#end)
@@ -90,7 +94,19 @@ export class ReceiptWriter {
       this.#last = this.#free + earlierBytes;
       this.#free = putEntry(log.active.bytes, this.#last, receipt);
     }
+    this.#nextNumber = number + 1;
     this.#records.unit.tagAtLeast(log.openIndex);
+  }
+
+  /** Adds the reply of the command that follows those of the last entry. Returns false if it needs an entry with its number. */
+  #addNext(reply: NumberedReply): boolean {
+    const { bytes } = this.#log.active;
+    if (joinEntry(bytes, this.#last, reply)) return true;
+    const length = reply.end - reply.start;
+    if (length > SHORT_REPLY_BYTES_MAX || this.#free + 1 + length > this.#end) return false;
+    this.#last = this.#free;
+    this.#free = putShortEntry(bytes, this.#last, reply);
+    return true;
   }
 
   get #nextRoomBytes(): number {

@@ -2,6 +2,7 @@
 import { expect, test } from "bun:test";
 import { SystemClock } from "../../../src/base/clock.ts";
 import { RECEIPT_FORMAT } from "../../../src/base/record/formats.ts";
+import { isSoundReceipt } from "../../../src/base/record/receipt.ts";
 import { RecordType } from "../../../src/base/record/record.ts";
 import { isWellFormed } from "../../../src/base/record/record-form.ts";
 import type { OutcomeAnswer, OutcomeQuestion } from "../../../src/routing/once/outcome-messages.ts";
@@ -84,7 +85,7 @@ test("the search finds each reply that a unit has logged, and no other, in memor
   const expected: string[] = [];
   for (const number of numbers) {
     if (random.below(10) === 0) continue;
-    const reply = random.pick(["+OK", "+OK", `:${number}`, "x".repeat(random.below(6000))]);
+    const reply = random.pick(["+OK", "+OK", `:${number}`, "x".repeat(random.magnitude(1, 6000))]);
     const sender = random.below(20) === 0 ? 7 : SENDER;
     await rig.write(number, reply, sender);
     if (sender === SENDER) expected.push(`${number} ${reply}`);
@@ -115,7 +116,29 @@ test("equal replies of consecutive commands share an entry, and others share few
     return [store.log.writtenBytes - writtenBytes - 72, store.log.nextSequence - nextSequence];
   };
   expect(loggedFor(() => "+OK\r\n")).toEqual([40, 1]);
-  expect(loggedFor((number) => `:${1000 + number}\r\n`)).toEqual([1072, 4]);
+  expect(loggedFor((number) => `:${1000 + number}\r\n`)).toEqual([488, 3]);
+});
+
+test("replies at the limits of an entry's count and of a short entry's length are found", async () => {
+  const rig = await Rig.open();
+  const lengths = [...Array<number>(300).fill(5), 126, 127, 128, 127, 127, 0, 1, 0, 0, 128, 128];
+  const replies = lengths.map((length) => "x".repeat(length));
+  for (const [at, reply] of replies.entries()) {
+    rig.store.beginUnit(rig.store.work);
+    log(rig.store, at + 1, reply);
+    rig.store.endUnit();
+  }
+  const [, ...found] = await rig.ask([...replies, "none"].map((_, at) => at + 1));
+  expect(found).toEqual(replies.map((reply, at) => `${at + 1} ${reply}`));
+});
+
+test("a receipt is malformed if it begins with a short entry, or ends within an entry", () => {
+  const entry = [1, 1, 0, 0, 9, 0, 0, 0, 0, 0, 65];
+  const values = [[...entry, 129, 66, 0], [129, 66], [...entry, 130, 66], entry.slice(0, -1), [1]];
+  const areSound = values.map((entries) =>
+    isSoundReceipt(Buffer.from([0, 0, 0, 0, 0, 0, ...entries]), 0, 6 + entries.length),
+  );
+  expect(areSound).toEqual([true, false, false, false, false]);
 });
 
 test("a receipt is taken back with its unit", async () => {
