@@ -22,6 +22,7 @@ import {
   requireProgram,
   type ServerKind,
   type ServerProcess,
+  SetupError,
   targetKind,
   Workspace,
 } from "../harness.ts";
@@ -105,6 +106,8 @@ function haproxyKind(program: string, nodes: readonly ServerProcess[]): ServerKi
 async function startHaproxy(run: GatewayRun, primary: ServerProcess): Promise<ServerProcess> {
   const haproxy = await run.start(haproxyKind(run.options.haproxy, run.group.processes));
   await until("HAProxy sends new connections to the primary", async () => {
+    if ((await run.group.writer()) !== primary)
+      throw new SetupError("another node has become the primary: run this on a quieter machine");
     const infos = await Promise.all([1, 2, 3].map(() => command(haproxy.port, "INFO", "server")));
     return infos.every((info) => info.includes(`tcp_port:${primary.port}\r`));
   });
