@@ -64,7 +64,7 @@ export interface ServerContext {
   readonly limits: MonitorLimits;
   /** Memory for the large arguments and values of all clients. */
   readonly account: MemoryAccount;
-  readonly spill?: Pick<SpillFile, "diskBytes" | "writtenBytes"> | undefined;
+  readonly spill?: Pick<SpillFile, "diskBytes" | "writtenBytes" | "take" | "give"> | undefined;
   readonly slowLog: SlowLog;
   readonly latency: LatencyMonitor;
   readonly host: Host;
