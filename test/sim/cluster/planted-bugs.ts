@@ -310,6 +310,7 @@ export const CLUSTER_BUGS: readonly ClusterBug[] = [
       "brakes.splice(brakes.indexOf(brake), 1, { ...brake, released: new Promise(() => {}) });",
     shownBy: /no write waits for a move/,
     adjust: withBusySlot,
+    seed: 8,
   },
   {
     name: "pieces are taken whatever the destination has",
