@@ -182,7 +182,8 @@ test("the wait of a slowed write is an event of LATENCY", () => {
 });
 
 test("only commands that may write the slots of a move wait for its brake", () => {
-  const fixture = new Fixture({ admit: () => undefined } as unknown as NodeAuthority);
+  const authority = { admit: () => undefined, admitRead: () => undefined };
+  const fixture = new Fixture(authority as unknown as NodeAuthority);
   const slot = slotOfName("a", "crc32");
   const released = Promise.resolve();
   const brake = { slots: [{ start: slot, end: slot }], released, holdsScripts: false };
