@@ -1,6 +1,6 @@
 #!/bin/sh
-# boot.sh FOLDER NAME LAB TOOLS [ZOOKEEPER]: boots systemd and sshd in FOLDER/root, on overlays of this system's programs.
-# LAB has the shared file system and the keys, and the builds of dkv are beside it. TOOLS has the packages of sshd and sudo.
+# boot.sh FOLDER NAME BACKUPS [ZOOKEEPER]: boots systemd in FOLDER/root, on overlays of this system's programs.
+# With LAB and TOOLS in the environment it also has sshd and sudo. TOOLS has their packages, LAB the keys, and the builds of dkv are beside LAB.
 # It has to be the first process of new namespaces (machines.ts). Every change stays in FOLDER.
 set -eu
 [ $$ = 1 ]
@@ -12,14 +12,16 @@ mkdir -p dev proc sys run tmp srv old opt home root var/tmp var/log/apt var/cach
 chmod 1777 tmp var/tmp
 for part in usr etc; do
   mkdir -p $part "$folder/upper/$part" "$folder/scratch/$part"
-  mount -t overlay -o "lowerdir=$4/$part:/$part,upperdir=$folder/upper/$part,workdir=$folder/scratch/$part" overlay $part
+  mount -t overlay -o "lowerdir=${TOOLS:+$TOOLS/$part:}/$part,upperdir=$folder/upper/$part,workdir=$folder/scratch/$part" overlay $part
 done
 for part in bin sbin lib lib64; do ln -sfn usr/$part $part; done
 cp --remove-destination /etc/hosts etc/hosts
-cp "$3/keys/host" "$3/keys/operator.pub" etc/ssh
-mount --mkdir --bind -o ro "$3/../programs" opt/programs
-mount --bind "$3/backups" var/backups/dkv
-if [ $# = 5 ]; then mount --mkdir --bind -o ro "$5" opt/zookeeper; fi
+if [ -n "${LAB-}" ]; then
+  cp "$LAB/keys/host" "$LAB/keys/operator.pub" etc/ssh
+  mount --mkdir --bind -o ro "$LAB/../programs" opt/programs
+fi
+mount --bind "$3" var/backups/dkv
+if [ $# = 4 ]; then mount --mkdir --bind -o ro "$4" opt/zookeeper; fi
 
 # The kernel's settings and the disks are out of reach.
 mount -t proc proc proc
@@ -59,7 +61,8 @@ if [ ! -e /var/prepared ]; then
   printf '[Manager]\nDefaultEnvironment="JAVA_TOOL_OPTIONS=%s" %s\n' \
     '-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:-UsePerfData -Xshare:auto' \
     'DKV_ENGINE_WARM_UP_MS=0 BUN_JSC_useFTLJIT=0' > /etc/systemd/system.conf.d/compilers.conf
-
+fi
+if [ ! -e /var/prepared ] && [ -n "${LAB-}" ]; then
   useradd --system --home-dir /run/sshd --shell /usr/sbin/nologin sshd || [ $? = 9 ]
   useradd --create-home --shell /bin/bash --password '*' deploy
   chmod 700 ~deploy
@@ -72,8 +75,8 @@ if [ ! -e /var/prepared ]; then
     > /etc/systemd/system/ssh.service
   mkdir /etc/systemd/system/multi-user.target.wants
   ln -s ../ssh.service /etc/systemd/system/multi-user.target.wants
-  touch /var/prepared
 fi
+touch /var/prepared
 # As Debian's installer does.
 sed -i "s/^.* $2\$/127.0.1.1 $2/" /etc/hosts
 exec env -i container=dkv setpriv --bounding-set=-sys_time,-sys_module,-sys_boot,-sys_rawio \

@@ -84,7 +84,8 @@ export class Machines {
     const child = Bun.spawn([
       ...["sh", "-c", 'echo 0 > "$0/cgroup.procs" && exec "$@"', cgroup],
       ...[...this.network.under(host), ...UNSHARE],
-      ...["sh", join(import.meta.dirname, "boot.sh"), folder, host, this.#folder, TOOLS],
+      ...["env", `LAB=${this.#folder}`, `TOOLS=${TOOLS}`],
+      ...["sh", join(import.meta.dirname, "boot.sh"), folder, host, this.backups],
       ...this.#zookeeper,
     ]);
     this.network.heal(host);
