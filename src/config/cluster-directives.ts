@@ -163,6 +163,10 @@ export const CLUSTER = {
     default: "-1",
     help: "Milliseconds after the arrival of the last node until a new replica set is formed although its copies share a zone or a machine. 0: at once. -1: 60000 if nodes of three zones are there, otherwise 0.",
   }),
+  "cluster-spread-primaries": settable("cluster", yesNo(), {
+    default: "no",
+    help: "A primary hands over if that spreads the primaries more evenly over zones and machines.",
+  }),
   "cluster-mode": fixed("cluster", choice("sharded", "plain"), {
     default: "sharded",
     help: "The mode in which a new cluster begins. `sharded`: clients see Redis Cluster, and slots are divided among replica sets. `plain`: one replica set has all keys and databases, and each node looks like a standalone Redis.",

@@ -200,6 +200,7 @@ export const SCOPES: Readonly<Record<DirectiveName, Scope>> = {
 
   "cluster-redirect": SHARDED,
   "cluster-spread-wait": SHARDED,
+  "cluster-spread-primaries": SHARDED,
   "cluster-auto-rebalance": SHARDED,
   "cluster-move-rate": SHARDED,
   "cluster-move-receive-rate": SHARDED,
