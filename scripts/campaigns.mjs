@@ -117,6 +117,11 @@ const CAMPAIGNS = {
       });
     },
   },
+  spread: {
+    about:
+      "four sets on three hosts lose one under load, and spread their primaries when it is back",
+    run: () => run("run-campaign.mjs", ["test/chaos/lost-host.ts"]),
+  },
   soak: {
     about:
       "two hours of sessions, jobs, streams, search and a backup, with a fault every ten minutes",

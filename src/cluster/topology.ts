@@ -229,6 +229,7 @@ export interface TopologySource {
   readonly places?: ReadonlyMap<string, NodePlace>;
   /** By node id; only those that are not the default. */
   readonly priorities?: ReadonlyMap<string, number>;
+  readonly relieved?: ReadonlySet<string>;
   readonly past?: TopologyPast;
 }
 
@@ -269,9 +270,14 @@ export function topologyOf({ past, ...source }: TopologySource): Topology {
 }
 
 function layoutOf(source: TopologySource): ClusterLayout<ReplicaSetDocument> {
-  const { sets, places, present, priorities } = source;
+  const { sets, places, present, priorities, relieved } = source;
   const nodes = [...(places ?? [])].map(([id, { zone, machine }]) => {
-    const node = { zone, machine, isPresent: present.has(id) };
+    const node = {
+      zone,
+      machine,
+      isPresent: present.has(id),
+      ...(relieved?.has(id) && { isRelieved: true }),
+    };
     const priority = priorities?.get(id);
     return [id, priority === undefined ? node : { ...node, priority }] as const;
   });

@@ -49,6 +49,7 @@ export interface CampaignOptions {
   readonly hasTls?: boolean;
   /** The nodes of a plain cluster have `cluster-announce-role primary`. */
   readonly announcesPrimary?: boolean;
+  readonly spreadsPrimaries?: boolean;
   /** All nodes begin with this program of an earlier release, and are upgraded between the faults. */
   readonly oldProgram?: string | undefined;
   readonly seed: number;

@@ -63,7 +63,7 @@ export async function setsSeenBy(node: LabNode, target: Target): Promise<Replica
 
 function hostsOf(nodes: readonly LabNode[]): string {
   return nodes
-    .map(({ host }) => host)
+    .map(({ host, address }) => `${host} ${address.port}`)
     .sort()
     .join(" ");
 }

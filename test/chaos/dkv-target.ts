@@ -40,10 +40,11 @@ export class DkvTarget implements Target {
     this.#tlsFlags = options.hasTls === true ? peerTlsFlags() : [];
     const { network, directory, coordinators } = options;
     this.coordination = new LabZookeeper(network, directory, coordinators);
-    this.nodes = options.hosts.map((host) => {
-      const own = join(directory, host);
+    this.nodes = options.hosts.map((host, at) => {
+      const earlier = options.hosts.slice(0, at).filter((each) => each === host).length;
+      const own = join(directory, earlier === 0 ? host : `${host}-${earlier}`);
       mkdirSync(own, { recursive: true });
-      const address = { host: network.addressOf(host), port: PORT };
+      const address = { host: network.addressOf(host), port: PORT + earlier };
       const process = new LabProcess(`${own}.log`);
       return { host, address, directory: own, process, program: options.oldProgram };
     });
@@ -58,8 +59,9 @@ export class DkvTarget implements Target {
 
   startNode(node: LabNode, under: readonly string[] = []): void {
     const { sets, nodesPerSet, writeQuorum, network, directory, hasBackup } = this.#options;
+    const { spreadsPrimaries = false } = this.#options;
     const settings = {
-      port: `${PORT}`,
+      port: `${node.address.port}`,
       bind: node.address.host,
       "protected-mode": "no",
       dir: node.directory,
@@ -67,7 +69,7 @@ export class DkvTarget implements Target {
       "cluster-mode": this.mode,
       "cluster-slot-hash": this.#slotHash,
       zookeeper: this.coordination.address,
-      "peer-port": `${PEER_PORT}`,
+      "peer-port": `${PEER_PORT + node.address.port - PORT}`,
       "replication-factor": `${nodesPerSet}`,
       "write-quorum": `${writeQuorum}`,
       "cluster-initial-sets": `${sets}`,
@@ -80,6 +82,8 @@ export class DkvTarget implements Target {
       ...(node.program === undefined && { "engine-direct-reads": "yes" }),
       ...(this.mode === "plain" && { "sentinel-port": `${SENTINEL_PORT}` }),
       ...(this.#options.announcesPrimary === true && { "cluster-announce-role": "primary" }),
+      ...(spreadsPrimaries && { "cluster-machine": `m${this.nodes.indexOf(node) % nodesPerSet}` }),
+      ...(spreadsPrimaries && node.program === undefined && { "cluster-spread-primaries": "yes" }),
       ...(hasBackup === true && { "backup-to": repositoryIn(directory), "backup-interval": "1s" }),
     };
     const words = Object.entries(settings).flatMap(([name, value]) => [`--${name}`, value]);

@@ -43,6 +43,7 @@ const values = new Command("npm run chaos --")
       .choices(SLOT_HASHES)
       .default("crc32"),
   )
+  .option("--spread", "the sets share machines, and spread their primaries over them", false)
   .option(
     "--announce-primary",
     "plain: cluster-announce-role primary, and GLIDE at any node",
@@ -87,6 +88,7 @@ const values = new Command("npm run chaos --")
     readonly faults?: string;
     readonly overlap: string;
     readonly announcePrimary: boolean;
+    readonly spread: boolean;
     readonly upgradeFrom?: string;
     readonly tls: boolean;
     readonly once: boolean;
@@ -142,6 +144,7 @@ function optionsOf(target: TargetName, directory: string): CampaignOptions {
     slotHash: values.slotHash,
     hasTls: values.tls,
     announcesPrimary: values.announcePrimary,
+    spreadsPrimaries: values.spread,
     oldProgram: values.upgradeFrom && resolve(values.upgradeFrom),
     sets: Number(values.sets ?? (values.mode === "plain" ? 1 : 3)),
     nodesPerSet: Number(values.nodes ?? (target === "dkv" ? 3 : 2)),

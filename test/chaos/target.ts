@@ -40,7 +40,7 @@ export interface Coordination {
 export interface TargetOptions {
   readonly network: LabNetwork;
   readonly directory: string;
-  /** Of the nodes: nodesPerSet for each set. */
+  /** Of the nodes: nodesPerSet for each set. Nodes of dkv may share a host. */
   readonly hosts: readonly string[];
   readonly mode: ClusterMode;
   /** Of dkv; crc32 by default. */
@@ -51,6 +51,8 @@ export interface TargetOptions {
   readonly hasBackup?: boolean;
   /** The nodes of a plain cluster have `cluster-announce-role primary`. */
   readonly announcesPrimary?: boolean;
+  /** The nodes of dkv name nodesPerSet machines in turn, and have `cluster-spread-primaries yes`. */
+  readonly spreadsPrimaries?: boolean;
   /** The program of an earlier release, with which all nodes of dkv begin. */
   readonly oldProgram?: string | undefined;
   readonly sets: number;

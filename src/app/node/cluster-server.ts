@@ -186,6 +186,7 @@ export class ClusterServer implements RunningNode {
     this.#givingWay.stop();
     this.#commitTrial.stop();
     this.#node.candidacy.withdraw();
+    this.#node.spreader.stop();
     // The successor would continue the archive, but all nodes may be stopping.
     await this.#archiver?.drain(LAST_ARCHIVE_MS);
     if (await this.#node.handOver()) await this.#server.sendClientsAway();
@@ -251,6 +252,7 @@ export class ClusterServer implements RunningNode {
       address: { ...announced, version: DKV_VERSION },
       place: { zone: config.get("availability-zone"), machine: config.get("cluster-machine") },
       spreadWaitMs: () => config.get("cluster-spread-wait"),
+      spreading: { isOn: () => config.get("cluster-spread-primaries") },
       preference: preferenceOf(config),
       sentinelPort: announcedSentinelPort(config),
       bootId: host.bootId,
@@ -305,6 +307,7 @@ export class ClusterServer implements RunningNode {
     const { clock, config, onFatal } = this.#parts;
     for (const name of ["replica-priority", "cluster-replica-no-failover"] as const)
       config.onChange(name, () => this.#node.candidacy.configure(preferenceOf(config)));
+    config.onChange("cluster-spread-primaries", () => this.#node.spreader.look());
     this.#keeper = new MemoryKeeper(this.#parts, this.#node.store);
     let renewedMs = 0;
     const showLife = (willPause = false): void => {

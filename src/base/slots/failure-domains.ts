@@ -85,6 +85,8 @@ export interface LayoutNode extends NodePlace {
   readonly isPresent: boolean;
   /** As announced (replica-priority.ts). Missing: the default, or the node is absent. */
   readonly priority?: number;
+  /** It has lately handed over for a reason (cluster/spreading/relief-mark.ts). Missing: it has not. */
+  readonly isRelieved?: boolean;
 }
 
 export interface LayoutSet {

@@ -5,7 +5,7 @@
  *
  *     1. choose   S × N of the nodes, each from the zone and machine that are least used so far
  *     2. deal     them to the sets like cards, in the order of zone and machine. So no set has more of a domain than it must
- *     3. order    each set's members. The first one claims first: of those with the best priority, the one whose zone has the fewest writers
+ *     3. order    each set's members. The first one claims first: of those with the best priority, the one with the fewest writers near it
  *
  * Nodes often start zone by zone. So a crowded set may be held back for a while (spread-wait.ts).
  *
@@ -95,7 +95,7 @@ export function nextSet(
 ): ReplicaSetDocument | undefined {
   const spares = sparesOf(sets, present);
   if (spares.length < shape.replicationFactor) return undefined;
-  const [members] = spread(spares, 1, shape.replicationFactor, writerZones(sets, present));
+  const [members] = spread(spares, 1, shape.replicationFactor, writerPlaces(sets, present));
   return newSet(setIdOf(id, setsFormed), members!, [], shape);
 }
 
@@ -115,18 +115,17 @@ export function firstSets(
   });
 }
 
-/** Returns the members of `count` sets. `writerZones` has the zone of each other set's writer. */
+/** Returns the members of `count` sets. `writerPlaces` has the place of each other set's writer. */
 function spread(
   nodes: readonly PresentNode[],
   count: number,
   size: number,
-  writerZones: readonly string[],
+  writerPlaces: readonly NodePlace[],
 ): NodeLife[][] {
   const byMachine = (node: PresentNode) => domainOf(node.place, "machine")!;
   const deck = choose(nodes, count, size).toSorted((a, b) => compare(byMachine(a), byMachine(b)));
-  const zones = [...writerZones];
-  const writersBeside = ({ place }: PresentNode) =>
-    zones.filter((zone) => zone !== "" && zone === place.zone).length;
+  const writers = [...writerPlaces];
+  const writersBeside = ({ place }: PresentNode) => addedCrowding(place, writers);
   return Array.from({ length: count }, (_, set) => {
     const members = deck.filter((_, at) => at % count === set).toSorted(byId);
     const best = members
@@ -134,7 +133,7 @@ function spread(
       .sort(comparePriorities)[0];
     const preferred = members.filter(({ priority }) => comparePriorities(priority, best) === 0);
     const first = leastOf(preferred, (a, b) => writersBeside(a) - writersBeside(b));
-    zones.push(first.place.zone);
+    writers.push(first.place);
     const ordered = [first, ...members.filter((each) => each !== first)];
     return ordered.map(({ nodeId, incarnation }) => ({ nodeId, incarnation }));
   });
@@ -204,12 +203,12 @@ function placesAmong(present: readonly PresentNode[]) {
     nodes.flatMap(({ nodeId }) => places.get(nodeId) ?? []);
 }
 
-function writerZones(
+function writerPlaces(
   sets: readonly ReplicaSetDocument[],
   present: readonly PresentNode[],
-): string[] {
+): NodePlace[] {
   const writers = sets.map(({ writer, members }) => ({ nodeId: writer ?? members[0]!.nodeId }));
-  return placesAmong(present)(writers).map(({ zone }) => zone);
+  return placesAmong(present)(writers);
 }
 
 /** Returns true if one of these new sets would be spread better over three zones or machines. */

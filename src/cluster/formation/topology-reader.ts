@@ -25,7 +25,13 @@ import {
   type ReplicaSetDocument,
   replicaSetDocument,
 } from "../coordination/documents.ts";
-import { hasPlainMark, NODES_PATH, PRESENCE_PATH, SETS_PATH } from "../coordination/paths.ts";
+import {
+  hasPlainMark,
+  NODES_PATH,
+  PRESENCE_PATH,
+  relievedNodesOf,
+  SETS_PATH,
+} from "../coordination/paths.ts";
 import { placesOf } from "../coordination/places.ts";
 import { prioritiesOf } from "../coordination/priorities.ts";
 import type { CurrentTopology } from "../current-topology.ts";
@@ -75,6 +81,7 @@ export class TopologyReader {
   #places: ReadonlyMap<string, NodePlace> = new Map();
   #present: ReadonlySet<string> = new Set();
   #priorities: ReadonlyMap<string, number> = new Map();
+  #relieved: ReadonlySet<string> = new Set();
   #ownSetId: string | undefined = undefined;
   #servedEpoch: number | undefined = undefined;
   #isPlanned = false;
@@ -244,6 +251,7 @@ export class TopologyReader {
     const { node } = this.#options;
     this.#present = new Set([...this.#presenceFolder.ids, ...(node ? [node.id] : [])]);
     this.#priorities = prioritiesOf(this.#presenceFolder.names);
+    this.#relieved = relievedNodesOf(this.#presenceFolder.names);
     this.#addressed = undefined;
     this.#publishSoon();
   }
@@ -276,6 +284,7 @@ export class TopologyReader {
         present: this.#present,
         places: this.#places,
         priorities: this.#priorities,
+        relieved: this.#relieved,
         past: { topology: topology.value, ownSetId },
       }),
     );

@@ -46,6 +46,7 @@ import { isListed } from "../replication/quorum.ts";
 import type { CheckpointStatus, DataFindings } from "../replication-status.ts";
 import { MoveRequests } from "../resharding/move-requests.ts";
 import type { MoveLinks, MovePace, SlotMover } from "../resharding/slot-mover.ts";
+import { Spreader, type SpreadSettings } from "../spreading/spreader.ts";
 import { Topology } from "../topology.ts";
 import type { PeerEndpoint } from "../transport/transport.ts";
 import { Candidacy, type WriterPreference } from "./candidacy.ts";
@@ -129,6 +130,8 @@ export interface ClusterNodeOptions {
   readonly place?: NodePlace | undefined;
   /** Returns how long a crowded set waits for nodes of other zones and machines; by default it does not. */
   spreadWaitMs?(): number;
+  /** By default, writers do not spread by themselves. */
+  readonly spreading?: SpreadSettings | undefined;
   /** The preference at the start; Candidacy.configure changes it. */
   readonly preference?: WriterPreference | undefined;
   /** The Sentinel port that this node announces; undefined if it has none. */
@@ -150,6 +153,7 @@ export class ClusterNode {
   /** Reports and fences for a recovery. Its coordinator is the one for everything that belongs to this node. */
   readonly orphan: Orphan;
   readonly candidacy: Candidacy;
+  readonly spreader: Spreader;
   readonly commands: OperatorCommands;
   readonly aside: SetAside;
   readonly #log: StoreLog;
@@ -229,6 +233,7 @@ export class ClusterNode {
       preference: options.preference,
       onPriority: () => this.#registration.announce(),
     });
+    this.spreader = this.#newSpreader();
     this.#registration = this.#newRegistration(node);
     void this.#registration.admitted.then(() => this.#showPeers());
     const parts = { coordinator, clock, nodeId, topology: this.topology };
@@ -392,6 +397,7 @@ export class ClusterNode {
     this.#isStopped = true;
     this.#registration.stop();
     this.candidacy.withdraw();
+    this.spreader.stop();
     this.#predecessors.stop();
     this.#modeFollower.stop();
     this.#databaseCount?.stop();
@@ -436,6 +442,19 @@ export class ClusterNode {
         this.#showPeers();
       },
       onPredecessors: (nodeIds) => this.#predecessors.update(nodeIds),
+    });
+  }
+
+  #newSpreader(): Spreader {
+    const { coordinator, clock, logger, spreading = { isOn: () => false } } = this.#options;
+    return new Spreader({
+      ...spreading,
+      coordinator,
+      clock,
+      logger,
+      nodeId: this.identity.nodeId,
+      topology: this.topology,
+      isBusy: () => this.mover?.isResting !== true || this.checkpoints.sending !== undefined,
     });
   }
 
@@ -709,6 +728,7 @@ export class ClusterNode {
       reader: this.#reader,
       modeChange: this.#modeChange,
       candidacy: this.candidacy,
+      spreader: this.spreader,
       checkpoints: this.#checkpoints,
       document: () => this.#document,
       isStopped: () => this.#isStopped,

@@ -19,6 +19,7 @@ import type { ReplicationOptions } from "../replication/options.ts";
 import type { MoveRequests } from "../resharding/move-requests.ts";
 import { SetBalance } from "../resharding/set-balance.ts";
 import { type MoveLinks, type MovePace, SlotMover } from "../resharding/slot-mover.ts";
+import type { Spreader } from "../spreading/spreader.ts";
 import type { Candidacy } from "./candidacy.ts";
 import type { ModeChange } from "./mode-change.ts";
 
@@ -42,6 +43,7 @@ export interface WriterTermOptions {
   readonly reader: Pick<TopologyReader, "setServing" | "noteSets">;
   readonly modeChange: Pick<ModeChange, "serve" | "stop">;
   readonly candidacy: Pick<Candidacy, "beginTerm" | "endTerm">;
+  readonly spreader: Pick<Spreader, "beginTerm" | "endTerm" | "onHandoverEnd">;
   readonly checkpoints: Pick<Checkpoints, "serve" | "leaveStore">;
   /** Undefined without backup-to. */
   readonly archive?: SetArchive | undefined;
@@ -90,6 +92,7 @@ export class WriterTerm {
     this.#balance.serve();
     candidacy.beginTerm(member, epoch);
     if (this.#options.isStopped()) return;
+    this.#options.spreader.beginTerm(member);
     const first = document()!;
     store.housekeeping.throttle.healing = checkpoints.serve({
       clock,
@@ -110,10 +113,11 @@ export class WriterTerm {
 
   /** Stops the parts, if they run. A checkpoint that is being sent still uses the store. */
   end(): void {
-    const { modeChange, reader, candidacy, archive } = this.#options;
+    const { modeChange, reader, candidacy, spreader, archive } = this.#options;
     this.mover.stop();
     this.#balance.stop();
     candidacy.endTerm();
+    spreader.endTerm();
     modeChange.stop();
     reader.setServing(undefined);
     archive?.leave();
@@ -170,6 +174,7 @@ export class WriterTerm {
   }
 
   #endHandover(isDone: boolean): void {
+    if (this.#isHandingOver) this.#options.spreader.onHandoverEnd(isDone);
     this.#isHandingOver = false;
     this.#onHandedOver?.(isDone);
     this.#onHandedOver = undefined;

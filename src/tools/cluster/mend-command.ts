@@ -54,7 +54,7 @@ export function addMendCommand(
     )
     .option("-n, --dry-run", "print the plan, and do nothing")
     .option("-y, --yes", "do not ask")
-    .option("--keep-writers", "do not spread the primaries over the zones")
+    .option("--keep-writers", "do not spread the primaries over zones and machines")
     .option(
       "-t, --timeout <seconds>",
       "to wait for a step that makes no progress",

@@ -3,7 +3,7 @@
  *
  *     release    a learner that its set does not need becomes a spare
  *     swap       a spare joins a set at risk; when it has caught up, the writer swaps it for a member of a crowded domain
- *     handover   a writer of the zone with the most writers hands over to a member in a zone with at least two fewer
+ *     handover   a writer hands over to a member whose zone, or else machine, has at least two writers fewer
  *
  * The member that a swap replaces is released next, so one spare can mend many sets. Each swap lowers the crowding of its set, and
  * each handover evens out the writers, so a plan ends. The first step follows from the layout alone: a run that was interrupted
@@ -22,7 +22,7 @@ import type {
   ReportedLayout,
   ReportedPlace,
 } from "../../base/slots/layout-report.ts";
-import { comparePriorities } from "../../base/slots/replica-priority.ts";
+import { isWhole, spreadingHandovers } from "../../base/slots/writer-spread.ts";
 import { formatAddress } from "../client/resp-client.ts";
 
 export type MendStep =
@@ -52,12 +52,6 @@ const MENDING_FORMAT = formatOfVersion("0.4.0");
 /** Returns true if the node swaps members as a writer, and can leave as a learner. */
 export function canMend({ version }: ReportedPlace): boolean {
   return version !== "" && formatOfVersion(version) >= MENDING_FORMAT;
-}
-
-/** Returns true if the set has a writer, and all of its members are present. No other set is changed. */
-export function isWhole({ nodes }: ReportedLayout, set: ReportedCopies): boolean {
-  const present = set.members.filter(({ nodeId }) => nodes.get(nodeId)?.isPresent === true);
-  return set.writer !== null && present.length >= set.replicationFactor;
 }
 
 export function planMend(layout: ReportedLayout, wish: MendWish): MendPlan {
@@ -153,20 +147,11 @@ class Draft {
 
   #handOver(): MendStep | undefined {
     if (this.#keepsWriters) return undefined;
-    const zones = this.layout.sets.map(({ writer }) => this.layout.nodes.get(writer ?? "")?.zone);
-    const writers = Map.groupBy(zones, (zone) => zone);
-    const countIn = ({ zone }: ReportedPlace) => writers.get(zone)?.length ?? 0;
-    const [best] = this.#wholeSets
-      .flatMap((set) => {
-        const from = this.#node(set.writer!);
-        const members = set.members.map(({ nodeId }) => this.#node(nodeId));
-        return members.map((node) => ({ set, node, from, gap: countIn(from) - countIn(node) }));
-      })
-      .filter(({ node, from, gap }) => gap >= 2 && node.zone !== "" && from.zone !== "")
-      .filter(({ node, from }) => comparePriorities(node.priority, from.priority) <= 0)
-      .toSorted((a, b) => b.gap - a.gap);
+    const [best] = spreadingHandovers(this.layout);
     if (best === undefined) return undefined;
-    const { set, node, from } = best;
+    const { set, successor } = best;
+    const node = this.#node(successor);
+    const from = this.#node(set.writer!);
     this.#change(set, { writer: node.id });
     return { kind: "handover", setId: set.id, node, from };
   }

@@ -8,7 +8,8 @@ import {
   type SetRisk,
 } from "../../base/slots/failure-domains.ts";
 import type { ReportedCopies, ReportedLayout } from "../../base/slots/layout-report.ts";
-import { canMend, isWhole } from "./mend-plan.ts";
+import { isWhole } from "../../base/slots/writer-spread.ts";
+import { canMend } from "./mend-plan.ts";
 
 /** Returns one risk for each set: that of its zones, if it has both. */
 export function gravestRisks(layout: ReportedLayout): SetRisk[] {

@@ -60,6 +60,7 @@ export class ClusterNodes {
   drops = 0;
   restartedCopies = 0;
   resignations = 0;
+  spreadings = 0;
 
   constructor(options: NodesOptions) {
     this.#options = options;
@@ -199,6 +200,7 @@ export class ClusterNodes {
         onFailure(new Error(`${name}: ${line}`));
       if (line.startsWith("a copy starts again")) this.restartedCopies++;
       if (line.startsWith("this primary commits nothing, since")) this.resignations++;
+      if (line.startsWith("hands over to spread")) this.spreadings++;
       if (line.startsWith("slots have moved")) this.movedSlots++;
       scheduler.trace.add(scheduler.nowMicros, name, line);
     };
@@ -237,6 +239,7 @@ export class ClusterNodes {
       endsInDoubt: swarm.endsInDoubt,
       holdsUnits: swarm.holdsUnits === true,
       hasUsers: swarm.hasUsers === true,
+      spreadsPrimaries: swarm.spreadsPrimaries === true,
       triesLinks: swarm.losesLongMessages === true,
       version: isOlder ? "0.2.0" : "1",
       shape: { mode: swarm.mode, initialSets, replicationFactor, writeQuorum },

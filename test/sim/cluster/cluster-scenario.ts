@@ -61,7 +61,7 @@ import { SmallDisks, withSmallDisks } from "./small-disks.ts";
 import type { NodeContents } from "./store-contents.ts";
 import { writeBlindly } from "./take-overs.ts";
 import { UserChanges } from "./user-changes.ts";
-import { changeZones } from "./zone-changes.ts";
+import { areWritersSpread, changeZones } from "./zone-changes.ts";
 
 const SECOND = 1_000_000;
 /** With no faults left, answers come within that time. */
@@ -194,6 +194,20 @@ export const ZONES_SCENARIO: Scenario = {
   name: "zones",
   run: (seed, options) =>
     clusterScenario(undefined, seed % 4 === 0 ? "plain" : "sharded", withZones).run(seed, options),
+};
+
+/** Three sets spread their writers, while the zones change under them. */
+export const SPREAD_SCENARIO: Scenario = {
+  ...clusterScenario(undefined, "sharded", (swarm) => ({
+    ...swarm,
+    initialSets: 3,
+    replicationFactor: 3,
+    writeQuorum: 2,
+    spares: 0,
+    hasZones: true,
+    spreadsPrimaries: true,
+  })),
+  name: "spread",
 };
 
 /** Long outages on small disks, in a plain cluster for every fourth seed. */
@@ -369,6 +383,7 @@ class ClusterRun {
         ["old copies dropped", this.#nodes.drops],
         ["copies started again", this.#nodes.restartedCopies],
         ["resignations", this.#nodes.resignations],
+        ["handovers to spread", this.#nodes.spreadings],
         ["stale reads", this.#history.replicaReads],
         ["confirmed reads", this.#nodes.confirmedReads],
         ["writes settled by a log", this.#nodes.settledOutcomes],
@@ -407,6 +422,8 @@ class ClusterRun {
     this.#runUntil(() => !this.#nodes.up.some(hasBrakes), "no write waits for a move");
     if (this.#swarm.hasPriorities === true) this.#demoteWriters();
     if (this.#swarm.losesLongMessages === true) this.#muteWriters();
+    if (this.#swarm.spreadsPrimaries === true)
+      this.#runUntil(() => areWritersSpread(this.#nodes), "the writers are spread");
     this.#readAll();
     this.#readFedKeys();
     const { areClocksWild, areClocksRight } = this.#swarm;

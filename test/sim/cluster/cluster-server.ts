@@ -75,6 +75,7 @@ export interface ServerOptions {
   readonly holdsUnits: boolean;
   readonly hasUsers: boolean;
   readonly triesLinks: boolean;
+  readonly spreadsPrimaries: boolean;
   /** The version of dkv that other nodes take this one for. */
   readonly version: string;
   readonly storeShape: StoreShape;
@@ -96,6 +97,8 @@ export interface ServerOptions {
   readonly logger: Logger;
 }
 
+/** Short, so that handovers fall among the faults. */
+const SPREAD_TIMES = { steadyMs: 50, turnMs: 300, reliefMs: 1000 };
 export const DIRECTORY = "/data";
 const KIB = 1024;
 const CHUNK_BYTES = 8 * KIB;
@@ -161,6 +164,7 @@ export class ClusterServer {
     this.#node = await ClusterNode.start({
       ...{ coordinator, fileSystem, clock, logger, shape, replication },
       retainBytesMax: () => retainBytesMax,
+      spreading: { isOn: () => this.#options.spreadsPrimaries, times: SPREAD_TIMES },
       ...{ directory: DIRECTORY, bootId, store: { ...this.#storeOptions(), slotHash } },
       address: { host: this.#options.host, port: 1, peerPort: 1, hostname: "", version },
       random: (count) => random.bytes(count),

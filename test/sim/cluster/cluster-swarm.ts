@@ -105,6 +105,7 @@ export interface ClusterSwarm extends Swarm {
   readonly lossMs?: number;
   /** Whether nodes change their zones all the time, and sets are mended (zone-changes.ts). */
   readonly hasZones?: boolean;
+  readonly spreadsPrimaries?: boolean;
   /** Whether nodes change their priorities all the time (priority-changes.ts). */
   readonly hasPriorities?: boolean;
   /** Whether links lose long messages, and nodes try their links (long-messages.ts). */

@@ -2,6 +2,7 @@
  * An operator who mends all the time: nodes get other zones, spares are sent into sets, and learners leave them. So writers swap
  * members again and again, with places that are out of date, whatever fails meanwhile.
  */
+import { spreadingHandovers } from "../../../src/base/slots/writer-spread.ts";
 import type { MemoryEnsemble } from "../../../src/cluster/coordination/memory-ensemble.ts";
 import { childrenOf } from "../../../src/cluster/coordination/memory-tree.ts";
 import { NODES_PATH } from "../../../src/cluster/coordination/paths.ts";
@@ -43,6 +44,10 @@ export function changeZones(options: ZoneChangesOptions): void {
     if (leaves) leave(server, options);
     else server.node.commands.joinSet(id, false);
   });
+}
+
+export function areWritersSpread({ up }: ClusterNodes): boolean {
+  return up.every(({ node }) => spreadingHandovers(node.topology.value.layout).length === 0);
 }
 
 /** Members are asked, too. One that obeyed would lose a copy that counts. */

@@ -40,7 +40,10 @@ const WAIT_MS_MAX = 120_000;
 
 export interface Machine {
   readonly process: SimProcess;
-  readonly zone: string;
+  zone: string;
+  /** The cluster-machine of its node, if that is not the machine's name. */
+  sharedMachine?: string;
+  spreadsPrimaries?: boolean;
   /** The host that its node announces, if that is not the machine's name. */
   host?: string;
   /** The version that its node announces, if that is not this one. */
@@ -200,7 +203,8 @@ export class LargeCluster {
       replication: REPLICATION,
       retainBytesMax: () => this.retainBytesMax,
       bootId: bootIdOf(number, life.process.powerLossCount),
-      place: { zone: machine.zone, machine: name },
+      place: { zone: machine.zone, machine: machine.sharedMachine ?? name },
+      spreading: { isOn: () => machine.spreadsPrimaries === true },
       store: { ...storeOptions(life), ...this.storeOptions },
       address: {
         host: machine.host ?? name,

@@ -112,3 +112,10 @@ test("writers are spread over zones only among the members with the best priorit
   expect(plan({ b1: { priority: 0 } })).toEqual(["handover c2 for a0"]);
   expect(plan({ a0: { priority: 1 }, a3: { priority: 1 } })).toEqual([]);
 });
+
+test.each(["", "z"])("writers are spread over the machines of zone %p", (zone) => {
+  const { layout } = clusterOf(["abc", "abc", "abc", "abc"]);
+  for (const [id, node] of layout.nodes) layout.nodes.set(id, { ...node, zone, machine: id[0]! });
+  const { steps } = planOf({ layout, spareIds: [] }, false);
+  expect(steps.map(textOf)).toEqual(["handover b1 for a0", "handover c5 for a3"]);
+});

@@ -1,0 +1,56 @@
+/**
+ * Tells the cluster for a while that this node has handed over for a reason: an operator's command, or its disk or links.
+ * Spreading then does not undo that. The mark is ephemeral, so it ends with a restart, such as the one that the operator had in mind.
+ */
+import type { Clock, Timer } from "../../base/clock.ts";
+import type { Coordinator } from "../coordination/coordinator.ts";
+import { reliefMarkPath } from "../coordination/paths.ts";
+
+const RETRY_MS = 500;
+
+export class ReliefMark {
+  readonly #coordinator: Coordinator;
+  readonly #clock: Clock;
+  readonly #path: string;
+  /** Defined while the mark is wanted. */
+  #expiry: Timer | undefined = undefined;
+  #retry: Timer | undefined = undefined;
+  #isStopped = false;
+
+  constructor(coordinator: Coordinator, clock: Clock, nodeId: string) {
+    this.#coordinator = coordinator;
+    this.#clock = clock;
+    this.#path = reliefMarkPath(nodeId);
+  }
+
+  setFor(ms: number): void {
+    if (this.#isStopped) return;
+    this.#expiry?.cancel();
+    this.#expiry = this.#clock.after(ms, () => this.clear());
+    void this.#announce();
+  }
+
+  clear(): void {
+    if (this.#expiry === undefined || this.#isStopped) return;
+    this.#expiry.cancel();
+    this.#expiry = undefined;
+    void this.#announce();
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+    this.#expiry?.cancel();
+    this.#retry?.cancel();
+  }
+
+  async #announce(): Promise<void> {
+    const isWanted = this.#expiry !== undefined;
+    const { kind } = isWanted
+      ? await this.#coordinator.create(this.#path, new Uint8Array(0), "ephemeral")
+      : await this.#coordinator.remove(this.#path, 0);
+    const isDone = kind === "ok" || kind === "conflict";
+    if (this.#isStopped || (isDone && isWanted === (this.#expiry !== undefined))) return;
+    this.#retry?.cancel();
+    this.#retry = this.#clock.after(RETRY_MS, () => void this.#announce());
+  }
+}
