@@ -34,6 +34,11 @@ export const FORMATS: readonly FormatRow[] = [
   { format: 9, since: "0.10.0", brings: "NaN in time series" },
   { format: 10, since: "0.11.0", brings: "patches of strings and expiries" },
   { format: 11, since: "0.13.0", brings: "receipts of forwarded commands" },
+  {
+    format: 12,
+    since: "0.14.0",
+    brings: "vector sets, sketches, or idempotent producers of streams",
+  },
 ];
 
 /** Libraries of functions are records of this format. */
@@ -72,6 +77,8 @@ export const EDIT_FORMAT = 10;
 export const FIRST_FINALIZED_FORMAT = 11;
 /** A writer logs receipts if its log has this format. It never raises the format for them: finalizing does. */
 export const RECEIPT_FORMAT = 11;
+/** Vector sets, cuckoo filters, count-min sketches, Top-K, t-digests and the producers of streams need this format. */
+export const REDIS8_FORMAT = 12;
 
 /** Returns the latest format that `version` of dkv reads. A text that is no version reads the first format only. */
 export function formatOfVersion(version: string, formats = FORMATS): number {
