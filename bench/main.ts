@@ -10,12 +10,14 @@ import { gatewayCommand } from "./cluster/gateway.ts";
 import { lifecycleCommand } from "./cluster/lifecycle.ts";
 import { setsCommand } from "./cluster/many-sets.ts";
 import { moveRateCommand } from "./cluster/move-rate.ts";
+import { ordinaryCommand } from "./cluster/ordinary.ts";
 import { silenceCommand } from "./cluster/silence.ts";
 import { collectionsCommand } from "./collections.ts";
 import { bloomCommand, commandsCommand } from "./commands/commands.ts";
 import { compareCommand } from "./compare/compare.ts";
 import { consoleCommand } from "./console.ts";
 import { cpuCommand } from "./cpu/cpu.ts";
+import { coresCommand } from "./disk/cores.ts";
 import { diskCommand } from "./disk/disk.ts";
 import { fillCommand } from "./disk/fill.ts";
 import { tablesCommand } from "./disk/tables.ts";
@@ -76,9 +78,11 @@ const COMMANDS = [
   evictionCommand,
   largeCommand,
   diskCommand,
+  coresCommand,
   fillCommand,
   tablesCommand,
   clusterCommand,
+  ordinaryCommand,
   lifecycleCommand,
   setsCommand,
   consoleCommand,

@@ -80,6 +80,14 @@ export function waitedSeconds(pid: number): number {
   return Number(fields[1] ?? 0) / 1e9;
 }
 
+/** How often the living threads of a process have slept. */
+export function wakeUps(pid: number): number {
+  return listDirectory(`/proc/${pid}/task`).reduce((sum, thread) => {
+    const status = readProc(pid, `task/${thread}/status`) ?? "";
+    return sum + Number(/^voluntary_ctxt_switches:\s+(\d+)/m.exec(status)?.[1] ?? 0);
+  }, 0);
+}
+
 /** Disk space of a directory by top-level entry, from allocated blocks, as du counts. */
 export function diskUsage(directory: string): Map<string, number> {
   const usage = new Map<string, number>();

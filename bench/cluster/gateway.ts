@@ -43,6 +43,8 @@ const PARTS = ["load", "idle"];
 const HAPROXY_CONFIG = join(import.meta.dir, "../../docker/haproxy.cfg");
 const RESIDENT_MIB_MAX = 150;
 const IDLE_PERCENT_MAX = 5;
+/** A replica's warm-up would count as its CPU at rest. */
+const NODE_FLAGS = ["--cluster-mode", "plain", "--engine-warm-up-ms", "0"];
 const USERS = 10_000;
 const SETTLE_MS_MAX = 10_000;
 /** Gateways that start at the same time. */
@@ -171,6 +173,8 @@ async function restingPercents(
   processes: readonly ServerProcess[],
 ): Promise<number[]> {
   await Promise.all(processes.map((each) => each.settle(SETTLE_MS_MAX)));
+  // The compiler still works for a while after a start or a load.
+  await Bun.sleep(run.options.idleSeconds * 500);
   const before = processes.map((each) => each.cpuSeconds());
   const startMs = performance.now();
   await Bun.sleep(run.options.idleSeconds * 1000);
@@ -220,7 +224,7 @@ async function measureGateway(flags: GatewayFlags): Promise<number> {
   const zookeeper = await startZookeeper();
   const run: GatewayRun = {
     options: { ...flags, ...SIZES[sizeOf(flags)] },
-    group: await DkvGroup.start(workspace, settings, ["--cluster-mode", "plain"], zookeeper),
+    group: await DkvGroup.start(workspace, settings, NODE_FLAGS, zookeeper),
     progress: new Progress(),
     gateway: gatewayKind(clusterAddress(zookeeper)),
     async start(kind) {

@@ -58,7 +58,7 @@ const hashCount = (values: number): number => Math.round(Math.sqrt(0.3 * values)
 
 const GET = { test: ["GET", KEY], keyspace: stringCount, pipeline: 1, share: 0.02 };
 const HGET = { ...GET, test: ["HGET", "hash:__rand_int__", "__rand_int__"], keyspace: hashCount };
-const CELLS: Readonly<Record<string, Cell>> = {
+export const CELLS: Readonly<Record<string, Cell>> = {
   get: { ...GET, gain: 1.5 },
   "get-p16": { ...GET, pipeline: 16, gain: 1.35 },
   mget: { ...GET, test: ["MGET", ...new Array(MGET_KEYS).fill(KEY)], gain: 1.6 },
@@ -102,19 +102,20 @@ interface Sample extends Figures {
   readonly server: string;
 }
 
-async function fill(server: ServerProcess, values: number): Promise<void> {
+/** Each key begins with `tag`. */
+export async function fill(server: ServerProcess, values: number, tag = ""): Promise<void> {
   // Equal values in one block would be compressed.
   const pool = Array.from({ length: 10_007 }, () => randomBytes(VALUE_BYTES));
   const value = (at: number): Buffer => pool[at % pool.length]!;
   const digits = (number: number): string => String(number).padStart(12, "0");
   const hashes = hashCount(values);
   await pipeline(server.port, stringCount(values), (at) =>
-    encodeCommand(["SET", `key:${digits(at)}`, value(at)]),
+    encodeCommand(["SET", `${tag}key:${digits(at)}`, value(at)]),
   );
   await pipeline(server.port, hashes ** 2, (at) =>
     encodeCommand([
       "HSET",
-      `hash:${digits(Math.floor(at / hashes))}`,
+      `${tag}hash:${digits(Math.floor(at / hashes))}`,
       digits(at % hashes),
       value(at),
     ]),

@@ -1,4 +1,4 @@
-/** `bench forward` as a tool, in smoke size; figures are not judged. */
+/** `bench forward`, `ordinary` and `cores` as tools, in smoke size; figures are not judged. */
 import { expect, test } from "bun:test";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -31,3 +31,18 @@ test.skipIf(missing !== "")(
   },
   300_000,
 );
+
+test.skipIf(missing !== "").each([
+  ["ordinary", 1],
+  ["cores", 8],
+])("bench %s --smoke measures each figure", async (name, rowCount) => {
+  const directory = mkdtempSync(join(tmpdir(), "dkv-bench-test-"));
+  const out = join(directory, "results.json");
+  const flags = ["--smoke", "--peer", "none", ...ownPorts(), "--out", out, "--dir", directory];
+  const run = Bun.spawnSync([process.execPath, BENCH, name, ...flags], { timeout: 280_000 });
+  expect(run.exitCode, run.stderr.toString()).toBe(0);
+  const { rows } = await Bun.file(out).json();
+  rmSync(directory, { recursive: true });
+  expect(rows).toHaveLength(rowCount);
+  expect(rows.flatMap(Object.values)).not.toContain(null);
+});
