@@ -36,6 +36,7 @@ import { createLogger, type Logger, type RootLogger } from "./base/logger.ts";
 import { MemoryAccount } from "./base/memory/memory-account.ts";
 import { SystemProcessMemory } from "./base/memory/process-memory.ts";
 import { reportReady, startInBackground } from "./base/process/background.ts";
+import { stopCollectorTimer } from "./base/process/collector-timer.ts";
 import { SystemHost } from "./base/process/host.ts";
 import { restartProgram } from "./base/process/own-program.ts";
 import { keepPidFile } from "./base/process/pid-file.ts";
@@ -489,6 +490,7 @@ async function startServer(argv: readonly string[], kind: ServerKind = "server")
     process.stdout.write(information);
     return;
   }
+  stopCollectorTimer();
   const sources = { argv, environment: process.env };
   const config = Config.load(sources);
   if (kind === "gateway") configureGateway(config);
