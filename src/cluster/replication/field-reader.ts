@@ -4,17 +4,16 @@
  */
 
 const TWO_53 = 2 ** 53;
+const scratch = new DataView(new ArrayBuffer(8));
 
 export class FieldReader {
   readonly #bytes: Uint8Array;
-  readonly #view: DataView;
   readonly #end: number;
   #at: number;
   hasFailed = false;
 
   constructor(bytes: Uint8Array, start: number, end: number) {
     this.#bytes = bytes;
-    this.#view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
     this.#at = start;
     this.#end = end;
   }
@@ -53,8 +52,8 @@ export class FieldReader {
       this.fail();
       return 0;
     }
-    const value = this.#view.getFloat64(this.#at, true);
-    this.#at += 8;
+    for (let i = 0; i < 8; i++) scratch.setUint8(i, this.#bytes[this.#at++]!);
+    const value = scratch.getFloat64(0, true);
     if (Number.isNaN(value)) this.fail();
     return value;
   }

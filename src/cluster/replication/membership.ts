@@ -62,9 +62,8 @@ export interface MembershipView {
 export function nextMembership(view: MembershipView): SetState | undefined {
   const { document } = view;
   const lost = document.members.filter((member) => isLost(view, member));
-  const holders = candidates(view, view.required);
   for (const each of lost) {
-    const successor = successorOf(view, each, holders);
+    const successor = successorOf(view, each, candidates(view, view.required));
     if (successor !== undefined) return changed(view, each, successor);
   }
   if (!view.isCommitting) return undefined;

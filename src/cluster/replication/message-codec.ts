@@ -17,9 +17,10 @@
  * what comes back is a message whose fields fit each other, or undefined, and then the connection is closed.
  */
 import { assert } from "../../base/assert.ts";
+import { copyFewBytes, putWord, wordAt } from "../../base/bytes/bytes.ts";
 import { CHECKSUM_BYTES, checksumMatches, writeChecksum } from "../../base/bytes/checksum.ts";
-import { varintBytes, writeVarint } from "../../base/bytes/varint.ts";
-import { isEpochTable, readRuns, runsBytes, writeRuns } from "./epoch-table.ts";
+import { writeVarint } from "../../base/bytes/varint.ts";
+import { isEpochTable, type Position, readRuns, runsBytes, writeRuns } from "./epoch-table.ts";
 import { FieldReader } from "./field-reader.ts";
 import { isConsistent, type Message } from "./message.ts";
 
@@ -47,102 +48,95 @@ const TYPES = [
 ] as const satisfies readonly Message["type"][];
 
 type Runs = Pick<Extract<Message, { type: "append" }>, "runs" | "last">;
-/** A message's fields in order, each as what it is encoded as. */
-type Field =
-  | { readonly kind: "varint"; readonly value: number }
-  | { readonly kind: "time"; readonly value: number }
-  | { readonly kind: "runs"; readonly value: Runs };
 
-const varint = (value: number): Field => ({ kind: "varint", value });
-const boolean = (value: boolean): Field => ({ kind: "varint", value: value ? 1 : 0 });
-const time = (value: number): Field => ({ kind: "time", value });
-const runs = (value: Runs): Field => ({ kind: "runs", value });
+/** More than the header and the fields of any message, without its runs. */
+const FIXED_BYTES_MAX = 256;
 
-function fieldsOf(message: Message): Field[] {
+/** Lays out one message after the other in the same memory. */
+class FieldWriter {
+  bytes = Buffer.alloc(2 * FIXED_BYTES_MAX);
+  at = 0;
+
+  varint(value: number): this {
+    this.at = writeVarint(this.bytes, this.at, value);
+    return this;
+  }
+
+  boolean(value: boolean): this {
+    return this.varint(value ? 1 : 0);
+  }
+
+  time(value: number): this {
+    this.at = this.bytes.writeDoubleLE(value, this.at);
+    return this;
+  }
+
+  position({ epoch, index }: Position): this {
+    return this.varint(epoch).varint(index);
+  }
+
+  runs({ runs, last }: Runs): this {
+    const bytes = FIXED_BYTES_MAX + runsBytes(runs, last);
+    if (bytes > this.bytes.length) this.bytes = Buffer.concat([this.bytes], bytes);
+    this.at = writeRuns(this.bytes, this.at, runs, last);
+    return this;
+  }
+}
+
+const writer = new FieldWriter();
+
+function writeFields(message: Message): FieldWriter {
+  writer.varint(message.epoch);
   switch (message.type) {
     case "append":
-      return [
-        ...[message.epoch, message.sequence, message.round].map(varint),
-        ...[message.commit, message.durableOnAll].map(varint),
-        time(message.sendTime),
-        ...[message.leaseMs, message.previous.epoch, message.previous.index].map(varint),
-        boolean(message.isQuorate),
-        runs(message),
-      ];
+      writer.varint(message.sequence).varint(message.round);
+      writer.varint(message.commit).varint(message.durableOnAll);
+      writer.time(message.sendTime).varint(message.leaseMs);
+      return writer.position(message.previous).boolean(message.isQuorate).runs(message);
     case "append-ack":
-      return [
-        ...[message.epoch, message.incarnation, message.sequence, message.round].map(varint),
-        time(message.sendTime),
-        ...[message.matched, message.durable].map(varint),
-      ];
+      writer.varint(message.incarnation).varint(message.sequence).varint(message.round);
+      return writer.time(message.sendTime).varint(message.matched).varint(message.durable);
     case "append-reject":
-      return [...[message.epoch, message.incarnation, message.sequence].map(varint), runs(message)];
+      return writer.varint(message.incarnation).varint(message.sequence).runs(message);
     case "seal-answer":
-      return [
-        ...[message.epoch, message.incarnation].map(varint),
-        boolean(message.isComplete),
-        runs(message),
-      ];
+      return writer.varint(message.incarnation).boolean(message.isComplete).runs(message);
     case "fetch":
-      return [message.epoch, message.previous.epoch, message.previous.index].map(varint);
+      return writer.position(message.previous);
     case "fetch-reply":
-      return [
-        ...[message.epoch, message.previous.epoch, message.previous.index].map(varint),
-        boolean(message.isAvailable),
-        runs(message),
-      ];
+      return writer.position(message.previous).boolean(message.isAvailable).runs(message);
     case "suspicion":
-      return [
-        ...[message.epoch, message.incarnation, message.last.epoch, message.last.index].map(varint),
-        boolean(message.isStalled),
-      ];
+      return writer.varint(message.incarnation).position(message.last).boolean(message.isStalled);
     case "read-index":
-      return [message.epoch, message.number].map(varint);
+      return writer.varint(message.number);
     case "read-index-reply":
-      return [
-        ...[message.epoch, message.number, message.commit].map(varint),
-        boolean(message.isConfirmed),
-        time(message.clockMs),
-      ];
+      writer.varint(message.number).varint(message.commit);
+      return writer.boolean(message.isConfirmed).time(message.clockMs);
     case "seal":
     case "refusal":
     case "lease-revoked":
     case "handover":
     case "handover-request":
-      return [varint(message.epoch)];
+      return writer;
   }
-}
-
-function fieldBytes(field: Field): number {
-  if (field.kind === "time") return 8;
-  if (field.kind === "varint") return varintBytes(field.value);
-  return runsBytes(field.value.runs, field.value.last);
 }
 
 /** Header and body of `message`; `payloadBytes` bytes of frames are to follow. */
 export function encodeMessage(message: Message, payloadBytes = 0): Uint8Array {
   assert(payloadBytes <= MESSAGE_PAYLOAD_BYTES_MAX, "a message with too long a payload");
-  const fields = fieldsOf(message);
-  const bodyBytes = fields.reduce((sum, field) => sum + fieldBytes(field), 0);
+  writer.at = MESSAGE_HEADER_BYTES;
+  const { bytes, at: end } = writeFields(message);
+  const bodyBytes = end - MESSAGE_HEADER_BYTES;
   assert(bodyBytes <= MESSAGE_BODY_BYTES_MAX, "a message with too long a body");
-  const bytes = new Uint8Array(MESSAGE_HEADER_BYTES + bodyBytes);
-  const view = new DataView(bytes.buffer);
-  view.setUint32(8, MAGIC, true);
-  view.setUint32(12, bodyBytes, true);
-  view.setUint32(16, payloadBytes, true);
+  putWord(bytes, 8, MAGIC);
+  putWord(bytes, 12, bodyBytes);
+  putWord(bytes, 16, payloadBytes);
   bytes[20] = TYPES.indexOf(message.type);
   bytes[21] = VERSION;
-  let at = MESSAGE_HEADER_BYTES;
-  for (const field of fields) {
-    if (field.kind === "runs") at = writeRuns(bytes, at, field.value.runs, field.value.last);
-    else if (field.kind === "varint") at = writeVarint(bytes, at, field.value);
-    else {
-      view.setFloat64(at, field.value, true);
-      at += 8;
-    }
-  }
-  writeChecksum(bytes.subarray(CHECKSUM_BYTES), bytes, 0);
-  return bytes;
+  writeChecksum(bytes.subarray(CHECKSUM_BYTES, end), bytes, 0);
+  // A short array without a view of it has no ArrayBuffer, which the collector would have to finalize.
+  const encoded = new Uint8Array(end);
+  copyFewBytes(bytes, 0, end, encoded, 0);
+  return encoded;
 }
 
 export interface MessageLengths {
@@ -153,10 +147,9 @@ export interface MessageLengths {
 
 /** What the header at `offset` announces, or undefined when it is none. REQUIRES: MESSAGE_HEADER_BYTES there. */
 export function readMessageLengths(bytes: Uint8Array, offset = 0): MessageLengths | undefined {
-  const view = new DataView(bytes.buffer, bytes.byteOffset + offset, MESSAGE_HEADER_BYTES);
-  const bodyBytes = view.getUint32(12, true);
-  const payloadBytes = view.getUint32(16, true);
-  if (view.getUint32(8, true) !== MAGIC) return undefined;
+  const bodyBytes = wordAt(bytes, offset + 12) >>> 0;
+  const payloadBytes = wordAt(bytes, offset + 16) >>> 0;
+  if (wordAt(bytes, offset + 8) !== MAGIC) return undefined;
   if (bodyBytes > MESSAGE_BODY_BYTES_MAX) return undefined;
   if (payloadBytes > MESSAGE_PAYLOAD_BYTES_MAX) return undefined;
   return { messageBytes: MESSAGE_HEADER_BYTES + bodyBytes, payloadBytes };
@@ -181,7 +174,7 @@ function readPosition(reader: FieldReader): { epoch: number; index: number } {
   return { epoch, index: reader.varint() };
 }
 
-/** The fields in fieldsOf()'s order: an object literal's properties are evaluated in the order written. */
+/** The fields in writeFields()'s order: an object literal's properties are evaluated in the order written. */
 function readFields(type: Message["type"], reader: FieldReader): Message {
   const epoch = reader.varint();
   switch (type) {

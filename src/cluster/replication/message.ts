@@ -201,6 +201,7 @@ export function partOf<M extends FrameMessage>(message: M, first: number, last: 
   assert(first > message.previous.index, "a part that begins before the whole");
   assert(last >= first && last <= message.last, "a part that ends behind the whole");
   const before = first - 1;
+  if (before === message.previous.index && last === message.last) return message;
   const previous =
     before === message.previous.index
       ? message.previous

@@ -33,7 +33,14 @@ export function sealQuorum(membership: Membership): number {
 /** The greatest value that at least `quorum` of `values` reach. REQUIRES: 1 ≤ quorum ≤ values.length. */
 export function reachedBy(values: readonly number[], quorum: number): number {
   assert(quorum >= 1 && quorum <= values.length, "a quorum of more than there are");
-  return values.toSorted((a, b) => b - a)[quorum - 1]!;
+  // A set is small, and a sort would allocate for each acknowledgement (`bench ordinary`).
+  let reached = Number.NEGATIVE_INFINITY;
+  for (const value of values) {
+    let count = 0;
+    for (const other of values) if (other >= value) count++;
+    if (count >= quorum && value > reached) reached = value;
+  }
+  return reached;
 }
 
 /** What Q members of every one of `memberships` reach: one of them, or both while a change is open. */

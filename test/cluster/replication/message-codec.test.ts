@@ -116,3 +116,17 @@ test("partOf gives the same frames in two parts", () => {
     expect(decodeMessage(encodeMessage(tail))).toEqual(tail);
   }
 });
+
+test("a message with many runs survives encoding, and later messages leave its bytes alone", () => {
+  const runs = Array.from({ length: 200 }, (_, at) => ({ epoch: 1 + at, first: 1 + at * 2 ** 30 }));
+  const long = {
+    type: "append-reject",
+    epoch: 300,
+    incarnation: 1,
+    sequence: 2,
+    runs,
+    last: 2 ** 40,
+  } as const;
+  const messages = [APPEND, long, APPEND];
+  expect(messages.map((each) => encodeMessage(each)).map(decodeMessage)).toEqual(messages);
+});
