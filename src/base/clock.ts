@@ -4,6 +4,7 @@
 
 import { assert } from "./assert.ts";
 import { Scheduler } from "./scheduler.ts";
+import { canShareTicks, SharedTicks, type TickAction } from "./shared-ticks.ts";
 
 export interface Timer {
   cancel(): void;
@@ -16,7 +17,8 @@ export interface Clock {
   monotonicMs(): number;
   monotonicMicros(): number;
   after(delayMs: number, action: () => void): Timer;
-  every(intervalMs: number, action: () => void): Timer;
+  /** The first run may be up to 100 ms late. A clock may ask `mayRest` before each run of a short timer (shared-ticks.ts). */
+  every(intervalMs: number, action: TickAction, mayRest?: () => boolean): Timer;
   /** Runs `action` once the events that are ready now have been handled. */
   immediate(action: () => void): void;
   /** Shares the event loop that runs these timers and immediates. */
@@ -53,6 +55,7 @@ export const TIMER_MS_MAX = 2 ** 31 - 1;
 
 export class SystemClock implements Clock {
   readonly scheduler: Scheduler = new Scheduler(this);
+  readonly #ticks = new SharedTicks(this);
 
   wallMs(): number {
     return Date.now();
@@ -72,8 +75,9 @@ export class SystemClock implements Clock {
     return { cancel: () => clearTimeout(timer) };
   }
 
-  every(intervalMs: number, action: () => void): Timer {
+  every(intervalMs: number, action: TickAction, mayRest?: () => boolean): Timer {
     assert(intervalMs <= TIMER_MS_MAX, "interval beyond 24 days");
+    if (canShareTicks(intervalMs)) return this.#ticks.every(intervalMs, action, mayRest);
     const timer = setInterval(action, intervalMs);
     return { cancel: () => clearInterval(timer) };
   }

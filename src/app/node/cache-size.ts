@@ -13,9 +13,10 @@
  * which few are in use. So images get what the block cache has grown by and most of its own share, if they need it.
  */
 
-import type { Clock, Timer } from "../../base/clock.ts";
+import type { Timer } from "../../base/clock.ts";
 import type { DerivedMemory } from "../../base/memory/derived-memory.ts";
 import type { ProcessMemory } from "../../base/memory/process-memory.ts";
+import type { RestingTimers } from "../../base/process/resting-timers.ts";
 
 const INTERVAL_MS = 20;
 /** The cache grows while the process uses less than GROWTH_SHARE of the budget, and shrinks above SHRINK_SHARE. */
@@ -117,7 +118,7 @@ export class CacheSize {
     },
     memory: ProcessMemory,
     budgetBytes: number,
-    clock: Pick<Clock, "every">,
+    clock: Pick<RestingTimers, "every">,
   ) {
     this.#blocks = new GrownCache(caches.blocks, budgetBytes);
     this.#images = new GrownCache(caches.images, budgetBytes);

@@ -55,8 +55,9 @@ const COMPILED_KEPT_MS = 20_000;
 const COMPILED_KEPT_MS_MIN = 2000;
 /** Code of this age goes as soon as the log has given all. Much of it is of earlier loads, and compiling needs room itself. */
 const COMPILED_OLD_MS = 120_000;
-/** A change of the process within a tenth of a second that counts as a sign of work. */
-const WORK_BYTES = 256 * 1024;
+/** A change of the process within a tenth of a second that counts as a sign of work. The garbage of an idle node reaches the least. */
+const WORK_BYTES_MIN = 256 * 1024;
+const WORK_ROOM_SHARE = 1 / 128;
 /** The file is written within one turn. A process with longer wide segments has room for them. */
 const SWAPPED_BYTES_MAX = 160 * MIB;
 /** A session grows by so much when it begins to wait. Thousands can do so between two looks. */
@@ -219,7 +220,8 @@ export class MemoryKeeper {
     const before = this.#restingBytes;
     this.#measure();
     this.#restingBytes = this.#residentBytes;
-    return Math.abs(this.#residentBytes - before) > WORK_BYTES || heldBytes + waitingCount > 0;
+    const workBytes = Math.max(WORK_BYTES_MIN, this.#roomBelow(1) * WORK_ROOM_SHARE);
+    return Math.abs(this.#residentBytes - before) > workBytes || heldBytes + waitingCount > 0;
   }
 
   #followLimit(): void {

@@ -170,7 +170,11 @@ export class SetMember {
       onDeleted: (first) => this.#deliver({ type: "retained", first }),
     });
     this.#document.read();
-    this.#ticker = clock.every(replication.heartbeatMs / TICKS_PER_HEARTBEAT, () => this.#tick());
+    this.#ticker = clock.every(
+      replication.heartbeatMs / TICKS_PER_HEARTBEAT,
+      (willRest) => this.#tick(willRest),
+      () => this.#member.isCalm(clock.monotonicMs()),
+    );
   }
 
   get role(): Role {
@@ -461,8 +465,8 @@ export class SetMember {
     return this.#work.stop();
   }
 
-  #tick(): void {
-    this.#deliver({ type: "tick" });
+  #tick(willRest = false): void {
+    this.#deliver({ type: "tick", willRest });
     if (this.#unfitEpoch !== undefined && !this.#work.isBusy) this.#serve(this.#unfitEpoch);
     if (!this.#isStopped) this.#baseWait.tick();
     // A member that was dropped can catch up by the log until another node has its place. So the log is freed only while

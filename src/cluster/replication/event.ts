@@ -54,8 +54,8 @@ export interface PersistedPromise {
 }
 
 export type Event =
-  /** At least every quarter of a heartbeat. */
-  | { readonly type: "tick" }
+  /** At least every quarter of a heartbeat. With `willRest` the next one may be a whole heartbeat away (Member.isCalm). */
+  | { readonly type: "tick"; readonly willRest?: boolean }
   | {
       readonly type: "message";
       readonly from: string;

@@ -32,6 +32,9 @@ import { Replica } from "./replica.ts";
 import { SuspicionDetector } from "./suspicion.ts";
 import { Writer } from "./writer.ts";
 
+/** With a timeout of fewer heartbeats, a member is never calm. */
+const CALM_HEARTBEATS_MIN = 5;
+
 export class Member {
   readonly #context: Context;
   readonly #replica: Replica;
@@ -182,6 +185,14 @@ export class Member {
     return nowMs - this.#suspicion.heardMs <= this.#context.options.suspicionMs;
   }
 
+  /** Returns true if the next tick may come a whole heartbeat later: no time limit is near, and that gap counts as no pause. */
+  isCalm(nowMs: number): boolean {
+    const { heartbeatMs, suspicionMs } = this.#context.options;
+    if (suspicionMs < CALM_HEARTBEATS_MIN * heartbeatMs) return false;
+    if (this.#writer !== undefined) return this.#writer.isCalm;
+    return this.hearsWriter(nowMs) && this.hearsQuorum(nowMs + 2 * heartbeatMs);
+  }
+
   /** Returns true if this node hears a writer that has its quorum. Its own log may be far behind. */
   hearsQuorum(nowMs: number): boolean {
     return this.#suspicion.hearsQuorum(nowMs);
@@ -220,7 +231,7 @@ export class Member {
     const { log, register } = this.#context;
     switch (event.type) {
       case "tick":
-        this.#onTick(nowMs);
+        this.#onTick(nowMs, event.willRest === true);
         break;
       case "message":
         this.#onMessage(event.from, event.message, nowMs, event.isMissed);
@@ -286,10 +297,10 @@ export class Member {
     }
   }
 
-  #onTick(nowMs: number): void {
+  #onTick(nowMs: number, willRest: boolean): void {
     const { register } = this.#context;
     register.tick(nowMs);
-    this.#writer?.tick(nowMs);
+    this.#writer?.tick(nowMs, willRest);
     this.#claim?.tick(nowMs);
   }
 

@@ -83,6 +83,11 @@ export class Writer {
     return this.#phase === "serving" && this.#handover === undefined;
   }
 
+  get isCalm(): boolean {
+    for (const peer of this.#peers.values()) if (peer.state !== "replicate") return false;
+    return this.isAccepting && this.#context.register.proposed === undefined;
+  }
+
   get peers(): PeerStatus[] {
     return [...this.#peers.values()].map(({ nodeId, state, matched, durable, lastHeardMs }) => ({
       ...{ nodeId, state, matched, durable, lastHeardMs },
@@ -112,8 +117,10 @@ export class Writer {
 
   /** Frames below are durable on all members: the log may forget them once tables have them. */
   durableOnAll(): number {
-    const members = this.#memberships().flatMap((membership) => membership.members);
-    return Math.min(...members.map((member) => this.#durableOf(member)));
+    let index = Number.POSITIVE_INFINITY;
+    for (const { members } of this.#memberships())
+      for (const member of members) index = Math.min(index, this.#durableOf(member));
+    return index;
   }
 
   onAppended(index: number, nowMs: number): void {
@@ -158,7 +165,7 @@ export class Writer {
     for (const peer of this.#peers.values()) this.#sendHeartbeat(peer, nowMs);
   }
 
-  tick(nowMs: number): void {
+  tick(nowMs: number, willRest: boolean): void {
     const maySwap = this.#phase === "serving" && this.#document().learners.length > 0;
     this.#swapped = maySwap ? withSwap(this.#membershipView(nowMs, true)) : undefined;
     for (const peer of this.#peers.values()) {
@@ -167,7 +174,7 @@ export class Writer {
         this.#askForCheckpoint(peer, nowMs);
       }
       const { heartbeatMs } = this.#context.options;
-      if (nowMs - peer.lastHeartbeatMs >= heartbeatMs) this.#sendHeartbeat(peer, nowMs);
+      if (willRest || nowMs - peer.lastHeartbeatMs >= heartbeatMs) this.#sendHeartbeat(peer, nowMs);
       if (peer.hasFramesUnderWay && nowMs - peer.lastShippedMs >= heartbeatMs)
         this.#shipAppend(peer, peer.next - 1, nowMs);
     }
@@ -278,6 +285,7 @@ export class Writer {
 
   #commit(): void {
     const { log } = this.#context;
+    if (log.commit === log.lastIndex) return;
     const memberships = this.#memberships();
     // The members that a raise of the quorum or a swap waits for must be able to catch up (membership.ts).
     const raised = this.#phase === "serving" ? withRaisedQuorum(this.#document()) : undefined;
@@ -445,12 +453,15 @@ export class Writer {
   #append(peer: Progress, first: number, last: number, nowMs: number): Append {
     const { log, options } = this.#context;
     const heardMs = Math.max(this.quorumHeardMs(nowMs), this.#awakeSinceMs);
+    const { previous, runs } = describeFrames(log.table, first, last);
     return {
       type: "append",
       epoch: this.epoch,
       sequence: ++peer.sequence,
       round: this.#round,
-      ...describeFrames(log.table, first, last),
+      previous,
+      runs,
+      last,
       commit: log.commit,
       durableOnAll: this.durableOnAll(),
       sendTime: nowMs,

@@ -8,9 +8,11 @@
  * A move begins with its document, which any node may write. It continues whenever the set has a writer: a new writer
  * begins with the state in its log and in the documents. No other state of a move exists.
  */
+
 import { assert } from "../../base/assert.ts";
 import type { Clock, Timer } from "../../base/clock.ts";
 import type { Logger } from "../../base/logger.ts";
+import { REST_MS } from "../../base/shared-ticks.ts";
 import { SLOT_COUNT } from "../../base/slots/slot.ts";
 import {
   addSlots,
@@ -46,8 +48,8 @@ import { PiecePace } from "./piece-pace.ts";
 import { SourceMoveDriver } from "./source-move-driver.ts";
 
 const TICK_MS = 50;
-/** The documents are read again after this many ticks, in addition to the changes that watches report. */
-const LOOK_TICKS = 40;
+/** The documents are read again this often, in addition to the changes that watches report. */
+const LOOK_MS = 2000;
 /**
  * The pause between two moves away from this set, as a multiple of the time for which the last one's slots were frozen.
  * That time shows how short of processors and disks the nodes are, and clients need these, too.
@@ -140,7 +142,7 @@ export class SlotMover {
   readonly #done = { moves: 0, bytes: 0, ms: 0, frozenMsMax: 0 };
   readonly #totals = { restarts: 0, brakedMs: 0 };
   #term: Term | undefined = undefined;
-  #ticks = 0;
+  #unlookedMs = 0;
   /** The set's document, as its member has last read it. */
   #set: FoundDocument<ReplicaSetDocument> | undefined = undefined;
 
@@ -170,7 +172,11 @@ export class SlotMover {
         delayMs: 0,
         onChange: () => this.#look(),
       }),
-      ticker: clock.every(TICK_MS, () => this.#tick()),
+      ticker: clock.every(
+        TICK_MS,
+        (willRest) => this.#tick(willRest),
+        () => this.#sources.size + this.#destinations.size === 0,
+      ),
     };
     this.#resume(store);
   }
@@ -400,7 +406,7 @@ export class SlotMover {
     this.#sources.set(move.id, new SourceMoveDriver({ ...move, store, services }));
   }
 
-  #tick(): void {
+  #tick(willRest = false): void {
     const term = this.#term;
     if (term === undefined) return;
     let neededFrom = Number.POSITIVE_INFINITY;
@@ -417,7 +423,10 @@ export class SlotMover {
     this.#options.holdLog(neededFrom);
     // Wakes the commands that wait for a slot, so that they check their time limit.
     term.store.slots.moves.letGo();
-    if (++this.#ticks % LOOK_TICKS === 0 && term.folder.isKnown) this.#look();
+    this.#unlookedMs += willRest ? REST_MS : TICK_MS;
+    if (this.#unlookedMs < LOOK_MS) return;
+    this.#unlookedMs = 0;
+    if (term.folder.isKnown) this.#look();
   }
 
   #endSource(source: SourceMoveDriver): void {

@@ -409,3 +409,32 @@ test("a wide frame that is not committed keeps other clients from memory only fo
   expect(early).toEqual([true, 0]);
   expect([account.isPoolClosed, reader.heldBytes]).toEqual([false, 100_000]);
 });
+
+test.each([
+  ["2gb", 10],
+  ["256mb", 100],
+])(
+  "with maxmemory %s, swings of 2 MiB have the keeper look %d times a second",
+  async (limit, count) => {
+    const config = Config.load({ argv: ["--maxmemory", limit], environment: {} });
+    const clock = new SimulatedClock(0);
+    const { store } = await openStore(memoryStoreOptions());
+    const residentBytes = () => (100 + 2 * (Math.floor(clock.monotonicMs() / 500) % 2)) * MIB;
+    const account = new MemoryAccount(config.memoryBytes);
+    const parts = {
+      config,
+      plan: divideMemory(config),
+      account,
+      clock,
+      processMemory: { residentBytes },
+    };
+    const keeper = new MemoryKeeper(parts as unknown as KeeperParts, store);
+    for (let i = 0; i < 300; i++) {
+      if (i === 200) keeper.onTimer = mock();
+      clock.advance(10);
+    }
+    expect(keeper.onTimer).toHaveBeenCalledTimes(count);
+    keeper.stop();
+    await store.close();
+  },
+);

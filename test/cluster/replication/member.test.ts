@@ -658,3 +658,30 @@ test("a member sends and keeps all its epochs as long as an older claimant can r
   // Version 0.9.0 halts if this prefix is below its commit.
   expect(new EpochTable([runs[0]], 1).commonPrefix(new EpochTable(answer.runs, last))).toBe(1);
 });
+
+test("a replica is calm only while it hears a writer with its quorum, and no timeout is near", () => {
+  const following = () => {
+    const node = start("c", { promise: { epoch: 2, leaseMs: 1000 } });
+    expect(node.member.isCalm(0)).toBe(false);
+    node.receive("a", append({ commit: 4 }));
+    return node;
+  };
+  expect([450, 550].map((nowMs) => following().member.isCalm(nowMs))).toEqual([true, false]);
+  for (const message of [append({ isQuorate: false }), { type: "seal", epoch: 3 }] as const) {
+    const { member, receive } = following();
+    receive("a", message);
+    expect(member.isCalm(0)).toBe(false);
+  }
+});
+
+test("a writer is calm while all peers follow it, and sends its heartbeats before it rests", () => {
+  const a = serving();
+  expect(a.member.isCalm(10)).toBe(false);
+  a.receive("c", ack(5), 10);
+  expect(a.member.isCalm(10)).toBe(true);
+  expect(sent(a.step({ type: "tick" }, 20))).toHaveLength(0);
+  expect(sent(a.step({ type: "tick", willRest: true }, 30))).toHaveLength(2);
+  a.step({ type: "appended", index: 6 }, 40);
+  a.step({ type: "handover", successor: "b" }, 40);
+  expect(a.member.isCalm(40)).toBe(false);
+});
