@@ -11,6 +11,7 @@
  * sets claim, or none of those that had it, only such a mixture shows: until they are read again, it is the one's that did
  * not have it before, or still the one's that had it. What a node's own set has, it knows from its own document alone.
  */
+
 import { assert } from "../base/assert.ts";
 import {
   type ClusterLayout,
@@ -22,6 +23,7 @@ import { DEFAULT_PRIORITY } from "../base/slots/replica-priority.ts";
 import { SLOT_COUNT } from "../base/slots/slot.ts";
 import type { SlotRange } from "../base/slots/slot-ranges.ts";
 import type { NodeDocument, ReplicaSetDocument } from "./coordination/documents.ts";
+import { wasHandedOver } from "./replication/claim.ts";
 
 /** As CLUSTER SHARDS words it. */
 export type NodeHealth = "online" | "loading" | "fail";
@@ -46,6 +48,8 @@ const VERSION_WITHOUT_MESSAGES = "0.1.0";
 export interface TopologySet {
   readonly id: string;
   readonly epoch: number;
+  /** The writer of the epoch before has given its role away. */
+  readonly wasHandedOver?: true;
   /** Undefined while none is elected, or its address is not known. */
   readonly writer: TopologyNode | undefined;
   /** All others whose address is known, learners behind members. */
@@ -321,5 +325,6 @@ function setOfDocument(
   for (const member of set.members) add(member.nodeId, false);
   for (const learner of set.learners) add(learner.nodeId, true);
   const { id, epoch, slots, isDraining, writeQuorum } = set;
-  return { id, epoch, writer, replicas, slots, isDraining, writeQuorum };
+  const shown = { id, epoch, writer, replicas, slots, isDraining, writeQuorum };
+  return wasHandedOver(set) ? { ...shown, wasHandedOver: true } : shown;
 }

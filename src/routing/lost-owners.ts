@@ -3,7 +3,7 @@
  * the second loss. One loss is an ordinary failover.
  *
  * A writer counts as lost under a request if it gives no outcome of a costly read, if no log has a write that it got, or if it refuses any request after it has had it for
- * cluster-writer-timeout. A quicker refusal comes from a handover or an old topology.
+ * cluster-writer-timeout. A quicker refusal comes from a handover or an old topology. A slow handover shows only in the next epoch.
  */
 import type { TopologySet } from "../cluster/topology.ts";
 
@@ -38,7 +38,8 @@ export class LostOwners {
 
   /** As add(), for a late refusal. The move of a slot ends with one, too, and leads to another set. */
   addRefusal(set: TopologySet): boolean {
-    if (this.#first?.id !== set.id) this.#first = set;
+    if (set.wasHandedOver) this.#wasLostHere = false;
+    if (set.wasHandedOver || this.#first?.id !== set.id) this.#first = set;
     return this.add(set);
   }
 }

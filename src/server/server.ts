@@ -198,7 +198,7 @@ export class Server {
     });
     followSettings(this.#context, this.#dispatcher);
     this.#mesh = startMessaging(this.#context, node, this.#router?.redirects, shared);
-    this.#followPauses();
+    this.#clients.onPause = (isPaused) => this.#keepExpired(isPaused);
     if (node !== undefined) this.#followTopology(node);
     this.#stalled = new StalledClients(options.account);
     this.#eviction = new ClientEviction({ ...options, clients: this.#clients, statistics });
@@ -244,16 +244,14 @@ export class Server {
     return new OutcomeSearch({ clock, fences: this.#fences, servedStore, onFatal });
   }
 
-  #followPauses(): void {
-    this.#clients.onPause = (isPaused) => {
-      this.#context.store.keepsExpired = isPaused || this.#authority?.isHandingOver === true;
-    };
+  #keepExpired(isPaused: boolean): void {
+    this.#context.store.keepsExpired = isPaused || this.#authority?.isHandingOver === true;
   }
 
   /** During a handover no key is removed for its expiry: the replies that show the removal would wait for a further commit. */
   setHandingOver(isHandingOver: boolean): void {
     this.#authority!.isHandingOver = isHandingOver;
-    this.#clients.onPause(this.#clients.pausedUntilMs !== 0);
+    this.#keepExpired(this.#clients.pausedUntilMs !== 0);
   }
 
   /** False while a reply may wait for the open frame, or waits for a round. A held unit has no reply, and is taken back. */

@@ -44,6 +44,7 @@ describe("over links in memory,", () => {
   beforeEach(() => {
     links.losses = 0;
     links.refusesAfterMs = undefined;
+    fixture.cluster.showsHandovers = false;
     fixture.renew();
   });
   afterAll(() => fixture.cluster.stop());
@@ -107,6 +108,12 @@ describe("over links in memory,", () => {
     );
     links.refusesAfterMs = 0;
     expect(await underLosses(4, "INCR KEY")).toEqual([":1\r\n", 0]);
+  });
+
+  test("a write follows slow handovers, too", async () => {
+    fixture.cluster.showsHandovers = true;
+    links.refusesAfterMs = 800;
+    expect(await underLosses(2, "INCR KEY")).toEqual([":1\r\n", 0]);
   });
 
   test("the client's own node counts as the first lost writer", async () => {

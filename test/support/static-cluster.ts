@@ -394,6 +394,8 @@ export class StaticCluster {
 
   /** By set; the others have 2. Shown with the next change. */
   readonly writeQuorums: number[] = [];
+  /** Whether later pictures show each epoch as begun by a handover. */
+  showsHandovers = false;
 
   /** The set that a slot belongs to. */
   ownerOfSlot(slot: number): number {
@@ -453,6 +455,7 @@ export class StaticCluster {
         replicas: nodes.filter((_, index) => index !== writer),
         slots,
         isDraining: false,
+        ...(this.showsHandovers && { wasHandedOver: true as const }),
         writeQuorum: this.writeQuorums[set] ?? 2,
       };
     });

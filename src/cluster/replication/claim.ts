@@ -50,6 +50,17 @@ export const TAKEN_OVER = "0".repeat(32);
  */
 export const RECOVERED = "f".repeat(32);
 const MARK_LENGTH = 16;
+/** Begins the id of a claim that the last writer has asked for. Older nodes would refuse a further field in the document. */
+const INVITED = "e".repeat(MARK_LENGTH);
+
+export function invitedClaimId(claimId: string): string {
+  return INVITED + claimId.slice(-MARK_LENGTH);
+}
+
+/** Returns true if the document's epoch is known to have begun with a handover. */
+export function wasHandedOver({ claim }: SetState): boolean {
+  return claim?.startsWith(INVITED) === true;
+}
 
 /** Returns TAKEN_OVER or RECOVERED if the set has had no active writer since; otherwise undefined. */
 function markOf({ phase, claim }: SetState): string | undefined {

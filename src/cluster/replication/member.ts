@@ -17,7 +17,7 @@
 
 import { assert } from "../../base/assert.ts";
 import { type Action, StepActions } from "./action.ts";
-import { Claim, type ClaimPhase } from "./claim.ts";
+import { Claim, type ClaimPhase, invitedClaimId } from "./claim.ts";
 import type { Context } from "./context.ts";
 import { type ChangeOutcome, DocumentRegister } from "./document-register.ts";
 import { EpochTable, type Position } from "./epoch-table.ts";
@@ -496,7 +496,8 @@ export class Member {
     if (isInvited) this.#invitedBy = undefined;
     // A claimant asks, too, if it cannot catch up.
     this.#isHandover = isInvited && document.phase === "ACTIVE";
-    this.#claim = new Claim(this.#context, this.#newClaimId(), nowMs);
+    const id = this.#newClaimId();
+    this.#claim = new Claim(this.#context, this.#isHandover ? invitedClaimId(id) : id, nowMs);
   }
 
   /** Whether the document is older than what this node has heard. Nobody is replaced by it, and not for long is that usual. */

@@ -1,4 +1,5 @@
 /** The picture follows the documents: whole, at the cost of what has changed, and never by our own silence. */
+
 import { expect, test } from "bun:test";
 import { type Operation, parentOf } from "../../../src/cluster/coordination/coordinator.ts";
 import {
@@ -11,6 +12,7 @@ import {
 import { nodePath, presencePath, setPath } from "../../../src/cluster/coordination/paths.ts";
 import { CurrentTopology } from "../../../src/cluster/current-topology.ts";
 import { TopologyReader } from "../../../src/cluster/formation/topology-reader.ts";
+import { invitedClaimId } from "../../../src/cluster/replication/claim.ts";
 import { Topology } from "../../../src/cluster/topology.ts";
 import type { Address } from "../../../src/cluster/transport/transport.ts";
 import { CoordinatedWorld, SESSION_MS } from "../node/coordinated-world.ts";
@@ -124,6 +126,14 @@ test("the first picture is whole, and shows all nodes' peer ports but the own", 
   expect(world.addresses.size).toBe(119);
   expect(world.addresses.get(idOf(2))).toEqual({ host: "h2", hostname: "", port: 7001 });
   expect(world.addresses.has(OWN)).toBe(false);
+});
+
+test("the picture tells an epoch that began with a handover", () => {
+  const world = new ReaderWorld(SEED, 2).known();
+  const next = set(1, { epoch: 6, claim: invitedClaimId(NONCE) });
+  world.write(setPath(next.id), replicaSetDocument.encode(next));
+  world.until("the next epoch", () => world.set(1).epoch === 6);
+  expect([0, 1].map((index) => world.set(index).wasHandedOver)).toEqual([undefined, true]);
 });
 
 test("a node that is neither there nor in a set is not to be reached", () => {

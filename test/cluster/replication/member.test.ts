@@ -2,6 +2,7 @@
 
 import { expect, test } from "bun:test";
 import { type Action, StepActions } from "../../../src/cluster/replication/action.ts";
+import { wasHandedOver } from "../../../src/cluster/replication/claim.ts";
 import type { SetState } from "../../../src/cluster/replication/document-register.ts";
 import { EpochTable } from "../../../src/cluster/replication/epoch-table.ts";
 import type { Boot, Event } from "../../../src/cluster/replication/event.ts";
@@ -467,7 +468,8 @@ test("taking a vacant role counts as a failover, one that was handed over as a h
   const b = start("b", { promise: { epoch: 3, leaseMs: 0 } });
   b.step({ type: "document", document: { ...DOCUMENT, phase: "ACTIVE" }, version: 8 });
   const claim = b.receive("a", { type: "handover", epoch: 3 }, 1);
-  const { request } = claim.find((each) => each.type === "write-document")!;
+  const { request, document } = claim.find((each) => each.type === "write-document")!;
+  expect([claimant().write.document, document].map(wasHandedOver)).toEqual([false, true]);
   b.step({ type: "document-written", request, result: "ok", version: 9 }, 2);
   b.step({ type: "promise-persisted", promise: { epoch: 4, leaseMs: 0 } }, 3);
   const answer = { type: "seal-answer", epoch: 4, incarnation: 1, isComplete: true } as const;
