@@ -28,6 +28,7 @@ import {
 import { replyRange } from "../shared/long-replies.ts";
 import { countLookup } from "../shared/lookups.ts";
 import { replyElements } from "../shared/page-replies.ts";
+import { PlainFloat } from "../shared/plain-float.ts";
 
 const HASH_NOT_AN_INTEGER = "ERR hash value is not an integer";
 const HASH_NOT_A_FLOAT = "ERR hash value is not a float";
@@ -239,7 +240,28 @@ const hincrby = (context: CommandContext): void => {
   reply.bigInteger(sum);
 };
 
+const plainSum = new PlainFloat();
+
 const hincrbyfloat = (context: CommandContext): void => {
+  if (!addPlainFloat(context)) addAnyFloat(context);
+};
+
+/** Returns false, without a reply, if the increment or the value is not plain. */
+const addPlainFloat = (context: CommandContext): boolean => {
+  const { request, reply } = context;
+  if (!plainSum.parse(request.bytes, request.starts[3]!, request.ends[3]!)) return false;
+  const hash = hashOf(context);
+  if (hash === undefined) return true;
+  if (selectField(context, hash, 2) && !plainSum.add(hash.valueBytes, hash.valueFrom, hash.valueTo))
+    return false;
+  plainSum.format();
+  hash.put(plainSum.text, plainSum.start, plainSum.end, hash.expiry);
+  hash.save();
+  reply.bulk(plainSum.text, plainSum.start, plainSum.end);
+  return true;
+};
+
+const addAnyFloat = (context: CommandContext): void => {
   const { request, reply } = context;
   const isShort = request.byteLength(3) <= LONG_DOUBLE_TEXT_BYTES_MAX;
   const increment = isShort ? parseLongDouble(request.latin1(3)) : undefined;

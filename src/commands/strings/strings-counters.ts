@@ -22,6 +22,7 @@ import {
   parseLongDouble,
   ZERO_LONG_DOUBLE,
 } from "../shared/long-double.ts";
+import { PlainFloat } from "../shared/plain-float.ts";
 
 const OVERFLOW = "ERR increment or decrement would overflow";
 const DECREMENT_OVERFLOW = "ERR decrement would overflow";
@@ -134,12 +135,29 @@ const decrby = (context: CommandContext): void => {
   }
 };
 
+const plainSum = new PlainFloat();
+
 const incrbyfloat = (context: CommandContext): void => {
   if (!selectKey(context, 1)) return;
   const { store, request, reply } = context;
+  const { found, strings } = store;
+  const exists = store.find();
+  const isPlain =
+    plainSum.parse(request.bytes, request.starts[2]!, request.ends[2]!) &&
+    (!exists || (strings.isInline && plainSum.add(found.bytes, found.valueStart, found.valueEnd)));
+  if (!isPlain) {
+    addAnyFloat(context, exists);
+    return;
+  }
+  plainSum.format();
+  strings.put(plainSum.text, plainSum.start, plainSum.end, exists ? found.expiry : 0);
+  reply.bulk(plainSum.text, plainSum.start, plainSum.end);
+};
+
+const addAnyFloat = ({ store, request, reply }: CommandContext, exists: boolean): void => {
   let value: LongDouble | undefined = ZERO_LONG_DOUBLE;
   let expiry = 0;
-  if (store.find()) {
+  if (exists) {
     expiry = store.found.expiry;
     const isShort = store.strings.length <= LONG_DOUBLE_TEXT_BYTES_MAX;
     value = isShort ? parseLongDouble(store.strings.copy().toString("latin1")) : undefined;

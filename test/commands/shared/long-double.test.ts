@@ -6,6 +6,8 @@ import {
   isFiniteLongDouble,
   parseLongDouble,
 } from "../../../src/commands/shared/long-double.ts";
+import { PlainFloat } from "../../../src/commands/shared/plain-float.ts";
+import { seededRandom } from "../../lsm/table-support.ts";
 
 function sum(a: string, b: string): string {
   const total = addLongDoubles(parseLongDouble(a)!, parseLongDouble(b)!);
@@ -78,4 +80,52 @@ test("integers of 64 bits and their sums are exact", () => {
     const b = -((next() << 30n) ^ next());
     expect(sum(String(a), String(b))).toBe(String(a + b));
   }
+});
+
+const plain = new PlainFloat();
+
+/** The digits around each text must not be read. */
+function plainSum(a: string, b: string): string | undefined {
+  if (!plain.parse(Buffer.from(`7${a}7`), 1, a.length + 1)) return undefined;
+  if (!plain.add(Buffer.from(`7${b}7`), 1, b.length + 1)) return undefined;
+  plain.format();
+  return plain.text.toString("latin1", plain.start, plain.end);
+}
+
+test("PlainFloat has the sums of long doubles, also with ties, carries and cancellation", () => {
+  const random = seededRandom(1);
+  const number = (): string => {
+    const alphabet = ["0123456789", "9", "0", "0000001", "9999995"][random(5)]!;
+    const digits = (length: number) =>
+      Array.from({ length }, () => alphabet[random(alphabet.length)]).join("");
+    const whole = ["0", `${2 ** random(47) - random(2)}`, digits(1 + random(14))][random(3)];
+    const binary = (random(2 ** 18) / 2 ** 18).toFixed(18).slice(1);
+    return whole + ["", binary, `.${digits(18)}`, `.${digits(random(19))}`][random(4)]!;
+  };
+  const signed = (text: string) => (random(2) === 0 ? text : `-${text}`);
+  for (let i = 0; i < 30_000; i++) {
+    const size = number();
+    const a = signed(size);
+    const b = signed(random(8) === 0 ? size.replace(/\d$/, `${random(10)}`) : number());
+    expect(plainSum(a, b), `${a} + ${b}`).toBe(sum(a, b));
+  }
+});
+
+test("PlainFloat refuses all other texts", () => {
+  const long = ["1".repeat(15), `0.${"1".repeat(19)}`];
+  for (const text of [
+    "",
+    "-",
+    ".",
+    ".5",
+    "+1",
+    "--1",
+    "1e3",
+    "1.2.3",
+    "1.5 ",
+    "0x1",
+    "inf",
+    ...long,
+  ])
+    expect([plainSum(text, "1"), plainSum("1", text)], text).toEqual([undefined, undefined]);
 });
