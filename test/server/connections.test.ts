@@ -209,11 +209,11 @@ describe("MONITOR", () => {
       ["CLIENT", "REPLY", "SKIP"],
       ["PING", "silent"],
     ]).flat();
-    const words = [["PING", "a"], ["BITPOS", "big", "1"], ["PING", long], ...silent, ["PING", "z"]];
+    const words = [["PING", "a"], ["BITCOUNT", "big"], ["PING", long], ...silent, ["PING", "z"]];
     client.send(Buffer.concat(words.map((each) => encodeRequest(each))));
     const replies = [];
     for (let count = 0; count < 4; count++) replies.push(await next(client));
-    expect(replies).toEqual(["a", 1, long, "z"]);
+    expect(replies).toEqual(["a", 8_400_000, long, "z"]);
   });
 
   test("shows commands of EXEC one by one, and nothing of administration", async () => {

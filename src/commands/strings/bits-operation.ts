@@ -4,9 +4,9 @@
  */
 import { BitLogic, combineBits, OPERAND_BYTES_MAX } from "../../base/bytes/word-loops.ts";
 import { SLAB_BYTES } from "../../base/memory/slab-pool.ts";
-import { countWork } from "../../base/progress.ts";
+import { counted, countWork } from "../../base/progress.ts";
 import { isWord, keysFit, SYNTAX_ERROR, selectKey } from "../../execution/arguments.ts";
-import type { CommandContext, Handlers } from "../../execution/handler.ts";
+import type { CommandContext, HandlerResult, Handlers } from "../../execution/handler.ts";
 import { admitWork } from "../../execution/working-memory.ts";
 import type { Job, Steps } from "../../store/jobs/job.ts";
 import { sizeOfBytes } from "../../store/jobs/jobs.ts";
@@ -17,6 +17,8 @@ import { findForRead } from "../shared/lookups.ts";
 
 const ONE_SOURCE = "ERR BITOP NOT must be called with a single source key.";
 const FIRST_SOURCE = 3;
+/** So many sources of one record each need no job. */
+const SHORT_SOURCES_MAX = SYNC_BYTES_MAX / OPERAND_BYTES_MAX;
 const OPERATIONS = ["and", "or", "xor", "not", "diff", "diff1", "andor", "one"] as const;
 type Operation = (typeof OPERATIONS)[number];
 
@@ -42,6 +44,7 @@ const LOGIC: Readonly<Record<Exclude<Operation, "one">, number>> = {
   diff1: BitLogic.ONLY_TARGET,
 };
 
+const NO_BYTES = Buffer.alloc(0);
 const scratch = Buffer.allocUnsafeSlow(OPERAND_BYTES_MAX);
 
 function keepSingleBits(result: Buffer, several: Buffer, at: number, source: Uint8Array): void {
@@ -125,8 +128,15 @@ class OperationFold {
   }
 }
 
-function* bitop(context: CommandContext): Steps {
-  const { request, reply, store } = context;
+/** Combines `source` with scratch[0, length), the result of the sources before it. */
+function combineShort(operation: "and" | "or" | "xor", length: number, source: Uint8Array): void {
+  if (source.length > length) scratch.fill(0, length, source.length);
+  else if (source.length < length && operation === "and") scratch.fill(0, source.length, length);
+  combineBits(LOGIC[operation], scratch, 0, source);
+}
+
+function bitop(context: CommandContext): HandlerResult {
+  const { request, reply } = context;
   const operation = OPERATIONS.find((name) => isWord(request, 1, name));
   if (operation === undefined) {
     reply.error(SYNTAX_ERROR);
@@ -142,19 +152,49 @@ function* bitop(context: CommandContext): Steps {
     );
     return;
   }
-  if (!keysFit(context, 2, request.count, 1)) return;
-  const lengths = new Map<string, number>();
+  if (keysFit(context, 2, request.count, 1)) return combineSources(context, operation);
+}
+
+/** Looks up all sources. AND, OR and XOR combine short ones in the same pass (`bench commands --only bitop`). */
+function combineSources(context: CommandContext, operation: Operation): HandlerResult {
+  const { request, reply, store } = context;
+  const isSimple = operation === "and" || operation === "or" || operation === "xor";
+  let areShort = request.count - FIRST_SOURCE <= SHORT_SOURCES_MAX;
+  const lengths: number[] = [];
   let longest = 0;
   for (let index = FIRST_SOURCE; index < request.count; index++) {
     selectKey(context, index);
     const length = findForRead(context) ? store.strings.length : 0;
+    areShort &&= length <= OPERAND_BYTES_MAX;
+    if (isSimple && areShort) {
+      const source = length === 0 ? NO_BYTES : store.strings.borrow({ from: 0, to: length });
+      if (index === FIRST_SOURCE) scratch.set(source);
+      else combineShort(operation, longest, source);
+    }
     longest = Math.max(longest, length);
-    lengths.set(request.latin1(index), length);
+    lengths.push(length);
   }
-  const result = longest === 0 ? undefined : yield* combined(context, operation, lengths, longest);
+  if (longest > 0 && !(isSimple && areShort))
+    return combineByJob(context, operation, lengths, longest);
   selectKey(context, 2);
-  if (result === undefined) store.remove();
-  else store.strings.putPieces(result, 0);
+  if (longest === 0) store.remove();
+  else store.strings.put(scratch, 0, longest, 0);
+  reply.integer(longest);
+}
+
+function* combineByJob(
+  context: CommandContext,
+  operation: Operation,
+  lengths: readonly number[],
+  longest: number,
+): Steps {
+  const { request, reply, store } = context;
+  const lengthsByKey = new Map<string, number>();
+  for (const [at, length] of counted(lengths.entries()))
+    lengthsByKey.set(request.latin1(FIRST_SOURCE + at), length);
+  const result = yield* combined(context, operation, lengthsByKey, longest);
+  selectKey(context, 2);
+  store.strings.putPieces(result, 0);
   reply.integer(longest);
 }
 

@@ -6,6 +6,7 @@
  */
 
 import { countSetBits, skipBytes } from "../../base/bytes/word-loops.ts";
+import { CHUNK_BYTES } from "../../base/record/record.ts";
 import { CommandError } from "../../base/reply-errors.ts";
 import {
   integerArgument,
@@ -15,7 +16,7 @@ import {
   SYNTAX_ERROR,
   selectKey,
 } from "../../execution/arguments.ts";
-import type { CommandContext, Handlers } from "../../execution/handler.ts";
+import type { CommandContext, HandlerResult, Handlers } from "../../execution/handler.ts";
 import type { Request } from "../../resp/request.ts";
 import type { Job, Steps } from "../../store/jobs/job.ts";
 import { sizeOfBytes } from "../../store/jobs/jobs.ts";
@@ -32,6 +33,9 @@ const BIT_MUST_BE = "ERR The bit argument must be 1 or 0.";
 /** Number of set bits, by byte. */
 const BIT_COUNTS = new Uint8Array(256);
 for (let i = 1; i < 256; i++) BIT_COUNTS[i] = BIT_COUNTS[i >> 1]! + (i & 1);
+
+/** So many bytes of a range are read without a job, which costs as much as searching them. */
+const HEAD_BYTES = 4 * CHUNK_BYTES;
 
 const scratch = Buffer.alloc(1);
 
@@ -130,24 +134,38 @@ interface RangeFold {
   take(result: number, bytes: Uint8Array, at: number): number;
 }
 
-/** Folds a range of the found value, whose key is argument 1. A value in chunks takes a job. */
-function* foldRange(context: CommandContext, range: BitRange, fold: RangeFold): Steps<number> {
-  const { from, to } = range;
-  const { strings, found } = context.store;
-  if (strings.isInline) {
-    const { bytes, valueStart } = found;
-    return fold.take(fold.initial, bytes.subarray(valueStart + from, valueStart + to), from);
+/** Replies the fold of a range of the found value, whose key is argument 1. */
+function replyFold(context: CommandContext, range: BitRange, fold: RangeFold): HandlerResult {
+  const { store, reply } = context;
+  if (!fold.isSearch && range.to - range.from > HEAD_BYTES)
+    return replyLongFold(context, range, fold);
+  let result = fold.initial;
+  for (let { from } = range; from < range.to && !isDecided(fold, result); ) {
+    if (from - range.from >= HEAD_BYTES) return replyLongFold(context, range, fold);
+    // The lookup of a chunk may have replaced the block that has the key's own record.
+    if (from > range.from) store.find();
+    const to = Math.min(range.to, from - (from % CHUNK_BYTES) + CHUNK_BYTES);
+    result = fold.take(result, store.strings.borrow({ from, to }), from);
+    from = to;
   }
+  reply.integer(result);
+}
+
+const isDecided = (fold: RangeFold, result: number): boolean =>
+  fold.isSearch && result !== fold.initial;
+
+function* replyLongFold(context: CommandContext, range: BitRange, fold: RangeFold): Steps {
   const key = keyAt(context, 1);
   function* steps(job: Job): Steps<number> {
     let result = fold.initial;
     yield* readString(job, key, range, (bytes, at) => {
       result = fold.take(result, bytes, at);
-      return !fold.isSearch || result === fold.initial;
+      return !isDecided(fold, result);
     });
     return result;
   }
-  return yield* jobSteps(context, { sources: [key], size: sizeOfBytes(to - from), steps });
+  const size = sizeOfBytes(range.to - range.from);
+  context.reply.integer(yield* jobSteps(context, { sources: [key], size, steps }));
 }
 
 function bitCounter({ from, to, firstMask, lastMask }: BitRange): RangeFold {
@@ -193,7 +211,7 @@ function findWithRange(
   return range;
 }
 
-function* bitcount(context: CommandContext): Steps {
+function bitcount(context: CommandContext): HandlerResult {
   if (!selectKey(context, 1)) return;
   const { store, request, reply } = context;
   const named = findWithRange(context, countedRange(context));
@@ -202,12 +220,15 @@ function* bitcount(context: CommandContext): Steps {
     return;
   }
   const range = bitRange(named, store.strings.length);
-  if (range.from === range.to) reply.integer(0);
-  else reply.integer(yield* foldRange(context, range, bitCounter(range)));
+  return replyFold(context, range, bitCounter(range));
 }
 
-/** The fold's result is the position of the first such bit, or −1. */
-function bitFinder({ from, to, firstMask, lastMask }: BitRange, bit: number): RangeFold {
+/** The fold's result is the position of the first such bit, or else `initial`. */
+function bitFinder(
+  { from, to, firstMask, lastMask }: BitRange,
+  bit: number,
+  initial: number,
+): RangeFold {
   // To find a 0, the search inverts each byte and looks for a 1.
   const flip = bit === 1 ? 0 : 0xff;
   const take: RangeFold["take"] = (none, bytes, at) => {
@@ -219,7 +240,7 @@ function bitFinder({ from, to, firstMask, lastMask }: BitRange, bit: number): Ra
     }
     return none;
   };
-  return { initial: -1, isSearch: true, take };
+  return { initial, isSearch: true, take };
 }
 
 /** Reads the range of BITPOS, or returns the error. */
@@ -234,7 +255,7 @@ function searchedRange(request: Request): RangeArguments | string {
   return Number.isNaN(last) ? NOT_AN_INTEGER : { first, last, isBits };
 }
 
-function* bitpos(context: CommandContext): Steps {
+function bitpos(context: CommandContext): HandlerResult {
   const { store, request, reply } = context;
   const bit = integerArgument(request, 2);
   if (bit !== 0 && bit !== 1) {
@@ -244,20 +265,14 @@ function* bitpos(context: CommandContext): Steps {
   if (!selectKey(context, 1)) return;
   const named = findWithRange(context, searchedRange(request));
   // Redis treats a missing key as endless zeros.
-  if (named === undefined) reply.integer(bit === 1 ? -1 : 0);
-  else yield* replyPosition(context, bitRange(named, store.strings.length), bit);
-}
-
-function* replyPosition(context: CommandContext, range: BitRange, bit: number): Steps {
-  const { request, reply } = context;
-  if (range.from === range.to) {
-    reply.integer(-1);
+  if (named === undefined) {
+    reply.integer(bit === 1 ? -1 : 0);
     return;
   }
-  const position = yield* foldRange(context, range, bitFinder(range, bit));
+  const range = bitRange(named, store.strings.length);
   // If the request gives no end, Redis treats the value as followed by zeros.
-  const isOpen = bit === 0 && request.count < 5;
-  reply.integer(position < 0 && isOpen ? range.to * 8 : position);
+  const isOpen = bit === 0 && request.count < 5 && range.from < range.to;
+  return replyFold(context, range, bitFinder(range, bit, isOpen ? range.to * 8 : -1));
 }
 
 export const BIT_HANDLERS: Handlers = { setbit, getbit, bitcount, bitpos };

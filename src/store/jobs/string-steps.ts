@@ -9,7 +9,6 @@ import type { ByteRange } from "../types/strings/values.ts";
 import { type Job, NO_OUTLET, type Steps } from "./job.ts";
 
 const found = new RecordView();
-const slice = Buffer.allocUnsafeSlow(CHUNK_BYTES);
 
 /**
  * Passes a range of a string to `take`, slice by slice, until that returns false. The slices are borrowed from the store.
@@ -30,7 +29,7 @@ export function readString(
       const from = Math.max(range.from, index * CHUNK_BYTES);
       const to = Math.min(range.to, (index + 1) * CHUNK_BYTES);
       records.find(found);
-      if (take(values.borrow(found, { from, to }, slice), from) === false) loop.to = 0;
+      if (take(values.borrow(found, { from, to }), from) === false) loop.to = 0;
     },
   };
   return job.each(loop, NO_OUTLET);

@@ -59,6 +59,26 @@ describe.skipIf(Bun.which("redis-server") === null)("beside Redis", () => {
     await expectSame("PFCOUNT", "long");
   });
 
+  test("BITOP is equal for sources of any length, in any order", async () => {
+    const random = seededRandom(3);
+    const lengths = [0, 1, 17, 300, CHUNK_BYTES, CHUNK_BYTES + 1];
+    for (const length of lengths) await expectSame("SET", length, noise(random, length));
+    const keys = [...lengths, "absent", "result"];
+    for (let run = 0; run < 90; run++) {
+      const sources = Array.from({ length: 1 + random(3) }, () => keys[random(keys.length)]!);
+      await expectSame("BITOP", ["AND", "OR", "XOR"][run % 3]!, "result", ...sources);
+      await expectSame("GET", "result");
+    }
+  });
+
+  test("BITPOS is equal before and after the bytes that need no job", async () => {
+    for (const chunk of [40, 5, 4, 1])
+      for (const offset of [0, -1]) {
+        await expectSame("SETBIT", "far", chunk * CHUNK_BYTES * 8 + offset, 1);
+        for (const start of [0, 7]) await expectSame("BITPOS", "far", 1, start);
+      }
+  });
+
   test.each([0, 1])(
     "bitmaps of mostly %d are equal across whole, short and absent chunks",
     async (bit) => {

@@ -65,6 +65,11 @@ export class Strings {
     this.#values.read(this.#found, { from, to }, target, at);
   }
 
+  /** As Values.borrow(), for the found value. */
+  borrow(range: ByteRange): Uint8Array {
+    return this.#values.borrow(this.#found, range);
+  }
+
   /** Returns a copy of the found value. For values that are known to be small. */
   copy(): Buffer {
     const bytes = Buffer.allocUnsafe(this.length);

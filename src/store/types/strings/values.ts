@@ -48,6 +48,7 @@ export interface ValueEffects {
   runAside(space: number, key: Buffer, action: () => void, retry: () => void): Promise<void>;
 }
 
+const spare = Buffer.allocUnsafeSlow(CHUNK_BYTES);
 const chunkedValue = Buffer.alloc(CHUNKED_VALUE_BYTES);
 
 /** Returns the value of a CHUNKED record, which is valid until the next call. */
@@ -120,9 +121,9 @@ export class Values {
 
   /**
    * As read(), but returns the bytes where they are stored, valid until the next lookup or write. Only a range with a gap
-   * is copied, to `spare`. REQUIRES: the range is within one chunk.
+   * is copied. REQUIRES: the range is within one chunk.
    */
-  borrow(found: RecordView, { from, to }: ByteRange, spare: Buffer): Uint8Array {
+  borrow(found: RecordView, { from, to }: ByteRange): Uint8Array {
     if (found.type === RecordType.VALUE)
       return found.bytes.subarray(found.valueStart + from, found.valueStart + to);
     const version = uint48At(found.bytes, found.valueStart + 6);
