@@ -6,6 +6,7 @@
 export const LONGITUDE_MAX = 180;
 export const LATITUDE_MAX = 85.05112878;
 const STEP_MAX = 26;
+const CELL_SHARE = 2 ** -STEP_MAX;
 const WORD_RANGE = 2 ** 32;
 const EARTH_RADIUS_METERS = 6_372_797.560856;
 /** Half the length of the equator in meters, in the Mercator projection. stepOf() chooses the size of cells by it. */
@@ -77,18 +78,24 @@ export const scoreOf = (place: Place): number => {
   return interleaved({ step, x: x % 2 ** step, y: Math.min(y, 2 ** step - 1) });
 };
 
+/** Returns the middle of the smallest cell `at` of an axis from −most to most. A cell beyond the grid gives `most`. */
+const middleOf = (at: number, most: number): number => {
+  const low = -most + at * CELL_SHARE * (2 * most);
+  const high = -most + (at + 1) * CELL_SHARE * (2 * most);
+  const middle = (low + high) / 2;
+  return middle > most ? most : middle;
+};
+
 /** Returns the center of the cell that a score stands for. */
 export const placeOf = (score: number): Place => {
   // ZADD can give any score. This is the conversion to 64 bits that Redis has on x86.
-  const bits = score >= 2 ** 64 ? 0 : Math.max(-(2 ** 63), Math.trunc(score));
+  let bits = score >= 2 ** 64 ? 0 : Math.trunc(score);
+  if (bits < -(2 ** 63)) bits = -(2 ** 63);
   const high = Math.floor(bits / WORD_RANGE);
-  const x = evenBits(high >> 1) * 0x10000 + evenBits(bits >> 1);
-  const y = evenBits(high) * 0x10000 + evenBits(bits);
-  const { west, east, south, north } = boundsOf({ step: STEP_MAX, x, y });
-  const clamp = (value: number, most: number) => Math.max(-most, Math.min(most, value));
+  const low = bits - high * WORD_RANGE;
   return {
-    longitude: clamp((west + east) / 2, LONGITUDE_MAX),
-    latitude: clamp((south + north) / 2, LATITUDE_MAX),
+    longitude: middleOf(evenBits(high >> 1) * 0x10000 + evenBits(low >> 1), LONGITUDE_MAX),
+    latitude: middleOf(evenBits(high) * 0x10000 + evenBits(low), LATITUDE_MAX),
   };
 };
 
@@ -144,6 +151,21 @@ export const distanceWithin = (shape: Shape, place: Place): number | undefined =
   const sameLatitude = { longitude: center.longitude, latitude: place.latitude };
   if (distanceOf(place, sameLatitude) > width / 2) return undefined;
   return distanceOf(center, place);
+};
+
+/** Returns a bound for the degrees of longitude between the center and a place within the shape. */
+export const longitudeReach = ({
+  center,
+  radius,
+  width = 0,
+  height = 0,
+  outline,
+}: Shape): number => {
+  // The further meter leaves the places at the edge to distanceWithin().
+  const angle = ((radius ?? (width + height) / 2) + 1) / EARTH_RADIUS_METERS;
+  const sine = angle / Math.cos(radians(center.latitude));
+  const reach = outline === undefined && sine < 1 ? degrees(Math.asin(sine)) : Infinity;
+  return Math.abs(center.longitude) + reach < LONGITUDE_MAX ? reach : Infinity;
 };
 
 const stepOf = (meters: number, latitude: number): number => {
@@ -208,14 +230,12 @@ export const scoresAround = (shape: Shape): { from: number; to: number }[] => {
     if ((dy < 0 && own.south < around.south) || (dy > 0 && own.north > around.north)) return false;
     return !((dx < 0 && own.west < around.west) || (dx > 0 && own.east > around.east));
   };
-  const seen = new Set<number>();
+  const scale = (1 << (STEP_MAX - step)) ** 2;
   const ranges: { from: number; to: number }[] = [];
   for (const way of AROUND) {
     if (!isNeeded(way)) continue;
     const bits = interleaved(neighbour(middle, way[0], way[1]));
-    if (seen.has(bits)) continue;
-    seen.add(bits);
-    const scale = 4 ** (STEP_MAX - step);
+    if (ranges.some(({ from }) => from === bits * scale)) continue;
     ranges.push({ from: bits * scale, to: (bits + 1) * scale });
   }
   return ranges;

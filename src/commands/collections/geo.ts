@@ -8,6 +8,7 @@ import {
   distanceWithin,
   LATITUDE_MAX,
   LONGITUDE_MAX,
+  longitudeReach,
   nameOf,
   type Outline,
   type Place,
@@ -172,6 +173,9 @@ const CORNERS_MAX = 10_000;
 const FOUND_BYTES = 64;
 /** A search for the nearest members drops the others whenever it has found so many more. */
 const SURPLUS_MIN = 4096;
+
+/** So many members are sorted faster by insertion. */
+const INSERTED_MAX = 32;
 
 interface Found {
   readonly rank: number;
@@ -355,6 +359,17 @@ const problemWith = (search: Search, form: SearchForm, name: string): Problem | 
   return undefined;
 };
 
+/** Gives found[0, count) the members that a stable sort would. The others are not valid afterwards. */
+const sortFirst = (found: Found[], count: number, sign: number): void => {
+  for (let index = 1; index < found.length; index++) {
+    const next = found[index]!;
+    let at = Math.min(index, count);
+    for (; at > 0 && sign * (found[at - 1]!.distance - next.distance) > 0; at--)
+      found[at] = found[at - 1]!;
+    found[at] = next;
+  }
+};
+
 /** Sorts the found members, and keeps as many as the search asks for. */
 const keepWanted = (found: Found[], search: Search): void => {
   // COUNT without ANY asks for the nearest members, so all have to be sorted.
@@ -364,25 +379,29 @@ const keepWanted = (found: Found[], search: Search): void => {
     countWork(1);
     return sign * (a.distance - b.distance);
   };
-  if (isSorted) found.sort(compare);
+  const wanted = Math.min(found.length, search.count || found.length);
+  if (isSorted && wanted <= INSERTED_MAX) sortFirst(found, wanted, sign);
+  else if (isSorted) found.sort(compare);
   if (search.count > 0 && found.length > search.count) found.length = search.count;
 };
 
 const find = ({ reply }: CommandContext, set: SortedSet, search: Search, shape: Shape): Found[] => {
   const found: Found[] = [];
   const most = search.isAny ? search.count : Number.POSITIVE_INFINITY;
-  for (const { from, to } of scoresAround(shape)) {
-    const first = set.countBelow(from, false);
-    for (let rank = first; rank < set.count && found.length < most; rank++) {
-      const score = set.scoreOf(rank);
-      if (score >= to) break;
-      const distance = distanceWithin(shape, placeOf(score));
-      if (distance === undefined) continue;
+  const reach = longitudeReach(shape);
+  for (const { from, to } of scoresAround(shape))
+    set.visitScores(set.countBelow(from, false), (score, rank) => {
+      if (score >= to || found.length >= most) return false;
+      countWork(1);
+      const place = placeOf(score);
+      if (Math.abs(place.longitude - shape.center.longitude) > reach) return true;
+      const distance = distanceWithin(shape, place);
+      if (distance === undefined) return true;
       reply.expect(found.push({ rank, distance }) * FOUND_BYTES);
       if (search.count > 0 && found.length > 2 * search.count + SURPLUS_MIN)
         keepWanted(found, search);
-    }
-  }
+      return true;
+    });
   keepWanted(found, search);
   return found;
 };

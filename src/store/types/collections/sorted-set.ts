@@ -131,6 +131,19 @@ export class SortedSet extends NamedCollection {
     return this.score;
   }
 
+  /** Calls `visit` for the ranks from `first` on, until it returns false. It must not use the store. */
+  visitScores(first: number, visit: (score: number, rank: number) => boolean): void {
+    const isSmall = this.root === undefined;
+    for (let rank = first; rank < this.count; ) {
+      const { page, index } = this.locate(rank);
+      for (let at = index | 0; at < page.count; at++) {
+        const end = page.readString(page.bodyAt(at));
+        if (!visit(isSmall ? scoreAt(page.bytes, end) : keyScoreAt(page.bytes, page.from), rank++))
+          return;
+      }
+    }
+  }
+
   override locate(rank: number): PagePlace {
     return this.root === undefined ? this.placeAt(this.page, rank) : this.#ordered.at(rank);
   }
