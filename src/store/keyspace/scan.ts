@@ -100,6 +100,8 @@ export interface ScanPage {
 class Candidates {
   chain = -1;
   count = 0;
+  /** Whether sift() has left only keys that match. */
+  hasOnlyMatches = false;
   /** Segment number and head of the chain, for each segment that has the chain. */
   heads: readonly number[] = [];
   readonly residents: Resident[] = [];
@@ -112,6 +114,7 @@ class Candidates {
   begin(chain: number): void {
     this.chain = chain;
     this.count = 0;
+    this.hasOnlyMatches = false;
   }
 
   addAll(resident: Resident): void {
@@ -130,6 +133,7 @@ class Candidates {
         this.order[kept++] = this.order[index]!;
     }
     this.count = kept;
+    this.hasOnlyMatches = !pattern.isOverdue;
   }
 
   sort(): void {
@@ -269,9 +273,14 @@ export class KeyScan {
       const chain = this.#nextChain(unflushed, position, limit, tables);
       if (chain * CHAIN_POSITIONS >= limit) return { next: 0, keys };
       const start = Math.max(position, chain * CHAIN_POSITIONS);
-      const end = Math.min((chain + 1) * CHAIN_POSITIONS, limit);
       const room = count - keys.length - this.#missCount;
       const candidates = this.#candidatesOf(unflushed, chain, isSettled);
+      // The chains of a slot that only tables have are read in one run.
+      const endChain =
+        candidates.count === 0
+          ? firstUsedChain(unflushed, chain + 1, (chain | (SLOT_CHAINS - 1)) + 1)
+          : chain + 1;
+      const end = Math.min(endChain * CHAIN_POSITIONS, limit);
       if (candidates.count === 0) {
         this.#keyBytes = this.#addTableKeys(keys, tables, end, room);
         position = this.#tablesEnd;
@@ -511,7 +520,7 @@ export class KeyScan {
     const resident = candidates.residents[index]!;
     const offset = candidates.offsets[index]!;
     this.#queryAt(resident, offset);
-    if (!this.#matches(this.#query)) return;
+    if (!candidates.hasOnlyMatches && !this.#matches(this.#query)) return;
     const newest = memtable.find(this.#query, this.#query.hash);
     // The key is in the chain of each segment that it was written to; the newest one speaks for it.
     if (newest === 0 || memtable.segmentAt(newest) !== resident.memory) return;
@@ -559,6 +568,7 @@ export class KeyScan {
         break;
       }
       previous = position;
+      countWork(1);
       this.#examined++;
       if (view.subKeyStart !== view.subKeyEnd) {
         this.#skipParts(tables);
@@ -606,6 +616,7 @@ export class KeyScan {
 
   #isNewerInMemory(view: RecordView): boolean {
     const { memtable, segments } = this.#parts;
+    if (!mayAnyHave(segments.residents, view)) return false;
     const query = this.#query;
     query.bytes = view.bytes;
     query.keyStart = view.keyStart;
@@ -660,6 +671,16 @@ function firstUsedChain(unflushed: readonly Resident[], start: number, end: numb
   for (let index = unflushed.length - 1; index >= 0; index--)
     first = unflushed[index]!.memory.usedChains.firstIn(start, first);
   return first;
+}
+
+/** Returns false if no unflushed segment has written the key. `usedChains` cannot tell: it leaves out chains of deleted keys. */
+function mayAnyHave(residents: readonly Resident[], { slot, hash }: RecordView): boolean {
+  const chain = slot * SLOT_CHAINS + ((hash / CHAIN_POSITIONS) | 0);
+  for (let index = residents.length - 1; index >= 0; index--) {
+    const { phase, memory } = residents[index]!;
+    if (phase !== "flushed" && memory.headOf(chain) !== 0) return true;
+  }
+  return false;
 }
 
 function headsOf(unflushed: readonly Resident[], chain: number): number[] {
