@@ -49,10 +49,22 @@ export interface ProcessMemory {
 }
 
 const STATUS = "/proc/self/status";
+/** Has room for a thousand groups, which come before the fields of memory. */
+const STATUS_BYTES = 16 * 1024;
 /** Pages: of the address space, resident, … in decimal, on one line. */
 const STATM = "/proc/self/statm";
 const STATM_BYTES = 128;
+/** The runtime tells the size of its heap only together with /proc/self/stat. Redis samples its allocator as often. */
+const HEAP_AGE_MS_MAX = 100;
 const KIB = 1024;
+
+let statusFile: { readonly descriptor: number; readonly text: Buffer } | undefined;
+
+function readStatus(): string {
+  statusFile ??= { descriptor: fs.openSync(STATUS, "r"), text: Buffer.alloc(STATUS_BYTES) };
+  const { descriptor, text } = statusFile;
+  return text.toString("latin1", 0, fs.readSync(descriptor, text, 0, STATUS_BYTES, 0));
+}
 
 /** A field of /proc/self/status in bytes. */
 function field(status: string, name: string): number | undefined {
@@ -94,6 +106,7 @@ export class SystemProcessMemory implements ProcessMemory {
   readonly trimHeap = trimHeap;
   readonly releaseCode = releaseCode;
   readonly swap = SwappedMemory.begin;
+  #heap = { atMs: -Infinity, bytes: 0 };
   #last: MemoryReading | undefined = undefined;
 
   read(): MemoryReading {
@@ -107,16 +120,18 @@ export class SystemProcessMemory implements ProcessMemory {
   }
 
   #readNow(): MemoryReading {
-    const { rss, heapUsed } = process.memoryUsage();
-    const status = this.#pages === undefined ? "" : fs.readFileSync(STATUS, "latin1");
-    const residentBytes = field(status, "VmRSS") ?? rss;
+    const nowMs = performance.now();
+    if (nowMs - this.#heap.atMs >= HEAP_AGE_MS_MAX)
+      this.#heap = { atMs: nowMs, bytes: process.memoryUsage().heapUsed };
+    const status = this.#pages === undefined ? "" : readStatus();
+    const residentBytes = field(status, "VmRSS") ?? this.residentBytes();
     // Shared mappings without a file (arenas are such) count as RssShmem.
     const anonymousBytes = field(status, "RssAnon");
     const allocatedBytes =
       anonymousBytes === undefined
         ? residentBytes
         : anonymousBytes + (field(status, "RssShmem") ?? 0);
-    return { residentBytes, allocatedBytes, heapUsedBytes: heapUsed };
+    return { residentBytes, allocatedBytes, heapUsedBytes: this.#heap.bytes };
   }
 
   residentBytes(): number {

@@ -96,9 +96,12 @@ export class Databases {
   approximateSizes(): number[] {
     const { counts, slotMoves } = this.#parts;
     const unresolved = counts.estimateUnresolved();
-    return Array.from(this.#spaces.value, (space) =>
-      Math.max(0, counts.visible(space, slotMoves) + unresolved[space]!),
-    );
+    const sizes: number[] = [];
+    for (let database = 0; database < DATABASE_COUNT_MAX; database++) {
+      const space = this.spaceOf(database);
+      sizes.push(Math.max(0, counts.visible(space, slotMoves) + unresolved[space]!));
+    }
+    return sizes;
   }
 
   /** Counts the keys of each stored slot exactly. */
@@ -147,16 +150,20 @@ export class Databases {
   /** Returns estimates for the databases that have keys. */
   summarize(nowMs: number): DatabaseSummary[] {
     const expiring = estimateExpiring(this.#parts, nowMs);
-    return this.approximateSizes().flatMap((keys, database) => {
-      if (keys === 0) return [];
+    const sizes = this.approximateSizes();
+    const summaries: DatabaseSummary[] = [];
+    for (let database = 0; database < sizes.length; database++) {
+      const keys = sizes[database]!;
+      if (keys === 0) continue;
       const space = this.spaceOf(database);
       const count = expiring.keys[space]!;
-      return {
+      summaries.push({
         database,
         keys,
         expiringKeys: Math.min(count, keys),
         averageLeftMs: count === 0 ? 0 : Math.round(expiring.leftMs[space]! / count),
-      };
-    });
+      });
+    }
+    return summaries;
   }
 }

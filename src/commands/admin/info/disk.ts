@@ -3,9 +3,12 @@ import type { ServerContext } from "../../../execution/handler.ts";
 import { DISK_HOLDERS } from "../../../store/upkeep/disk-space.ts";
 import type { InfoField } from "./text.ts";
 
-export function diskUseFields({ store, config, cluster, spill }: ServerContext): InfoField[] {
+export function diskUseFields(
+  { store, config, cluster, spill }: ServerContext,
+  tables = store.statistics.tables,
+): InfoField[] {
   const { disk, freeBytes, health, scrub } = store.housekeeping;
-  const { tables, log } = store.statistics;
+  const { log } = store.statistics;
   return [
     ["disk_health", health.state],
     ["disk_sync_wait_ms", Math.floor(health.syncWaitMs)],

@@ -10,6 +10,7 @@ import { FORMATS, type FormatRow, rowWithUsers } from "../../../base/record/form
 import type { UserLines } from "../../../execution/access/user-lines.ts";
 import type { ServerContext } from "../../../execution/handler.ts";
 import type { Loading } from "../../../execution/loading.ts";
+import type { StoreStatistics } from "../../../store/store-statistics.ts";
 import { lengthMax } from "../../shared/string-length.ts";
 import { DKV_VERSION } from "../../shared/version.ts";
 import { backupFields } from "./backup.ts";
@@ -80,8 +81,7 @@ export function keyspaceFields({ store, scripts }: ServerContext): InfoField[] {
   ]);
 }
 
-function tableFields({ store }: ServerContext): InfoField[] {
-  const { tables } = store.statistics;
+function tableFields({ store }: ServerContext, tables: StoreStatistics["tables"]): InfoField[] {
   const { dataBytes, limitBytes } = store.housekeeping.eviction;
   const { compaction } = store.housekeeping;
   const levels = tables.levels.flatMap(({ tables: count, bytes, records }, level): InfoField[] => [
@@ -167,9 +167,9 @@ export function dkvFields(server: ServerContext, reading = server.memory.read())
     ...formatFields(server),
     ["slot_hash", server.store.slotHash],
     ["value_bytes_max", lengthMax({ server, store: server.store })],
-    ...tableFields(server),
+    ...tableFields(server, tables),
     ...logFields(server),
-    ...diskUseFields(server),
+    ...diskUseFields(server, tables),
     ["memory_budget", server.config.memoryBytes],
     ["memory_segments", memory.segments],
     ["memory_memtable", memory.memtable],

@@ -2,9 +2,30 @@
 
 export type InfoField = readonly [name: string, value: string | number];
 
+interface FormattedSection {
+  readonly fields: readonly InfoField[];
+  /** The head, a line for each field, and an empty one. */
+  readonly lines: string[];
+  readonly text: string;
+}
+
+/** By head. Most lines never change, and a comparison costs less than formatting (`bench commands --only info`). */
+const lastSections = new Map<string, FormattedSection>();
+
 export function sectionText(head: string, fields: readonly InfoField[]): string {
-  let text = `# ${head}\r\n`;
-  for (const field of fields) text += `${field[0]}:${field[1]}\r\n`;
+  const known = lastSections.get(head);
+  const last = known?.fields.length === fields.length ? known : undefined;
+  const lines = last?.lines ?? [`# ${head}`, ...fields.map(() => ""), ""];
+  let text = last?.text;
+  for (let at = 0; at < fields.length; at++) {
+    const field = fields[at]!;
+    const old = last?.fields[at];
+    if (old?.[0] === field[0] && old[1] === field[1]) continue;
+    lines[at + 1] = `${field[0]}:${field[1]}`;
+    text = undefined;
+  }
+  text ??= lines.join("\r\n");
+  lastSections.set(head, { fields, lines, text });
   return text;
 }
 
@@ -34,9 +55,16 @@ export function percentText(part: number, whole: number): string {
   return `${whole === 0 ? "0.00" : ((part / whole) * 100).toFixed(2)}%`;
 }
 
-/** Returns a field with the value 0 for each of the names, which are divided by spaces. */
-export function zeros(names: string): InfoField[] {
-  return names.split(" ").map((name) => [name, 0]);
+const zeroFields = new Map<string, readonly InfoField[]>();
+
+/** Returns a field with the value 0 for each of the names, which are divided by spaces. REQUIRES: `names` is a constant. */
+export function zeros(names: string): readonly InfoField[] {
+  if (!zeroFields.has(names))
+    zeroFields.set(
+      names,
+      names.split(" ").map((name) => [name, 0]),
+    );
+  return zeroFields.get(names)!;
 }
 
 /** Returns a text without the line ends that would end a field or an error reply. */
