@@ -7,6 +7,8 @@ import type { MeasuredServer } from "./measured-server.ts";
 
 const MEAN_RATIO_MAX = 1.3;
 const WORST_RATIO_MAX = 5;
+const EVERYDAY_MEAN_RATIO_MAX = 1.5;
+const EVERYDAY_WORST_RATIO_MAX = 4;
 const CHARTED_ROWS = 12;
 const REASON_LENGTH_MAX = 100;
 
@@ -28,6 +30,7 @@ export interface RowResult {
   readonly otherRatios: readonly number[];
   readonly isCopy: true | undefined;
   readonly microsMax: number | undefined;
+  readonly ratioMax: number | undefined;
 }
 
 export const listServers = ({ target, peers, others }: MeasuredServers) => [
@@ -63,6 +66,7 @@ export function rankRows(chosen: readonly SizedData[], servers: MeasuredServers)
         otherRatios: servers.others.map((other) => own / microsOf(other)),
         isCopy: row.isCopy,
         microsMax: row.microsMax,
+        ratioMax: row.ratioMax,
       };
     }),
   );
@@ -99,14 +103,17 @@ export function printRows(results: readonly RowResult[], servers: MeasuredServer
         );
 }
 
-export function rowBudgets(results: readonly RowResult[]): BudgetCheck[] {
-  const own = results.flatMap(({ name, micros, microsMax }) =>
-    microsMax === undefined ? [] : [atMost(`${name}: µs`, micros[0]!, microsMax)],
-  );
+export function rowBudgets(results: readonly RowResult[], isEveryday: boolean): BudgetCheck[] {
+  const own = results.flatMap(({ name, micros, microsMax, ratio, ratioMax }) => [
+    ...(microsMax === undefined ? [] : [atMost(`${name}: µs`, micros[0]!, microsMax)]),
+    ...(ratioMax === undefined ? [] : [atMost(`${name}: ratio`, ratio, ratioMax)]),
+  ]);
+  const meanMax = isEveryday ? EVERYDAY_MEAN_RATIO_MAX : MEAN_RATIO_MAX;
+  const worstMax = isEveryday ? EVERYDAY_WORST_RATIO_MAX : WORST_RATIO_MAX;
   const worst = results.find(({ isCopy }) => !isCopy);
   return [
-    atMost("geometric mean of the ratios", meanRatio(results), MEAN_RATIO_MAX),
-    atMost("worst ratio, without RENAME and MOVE", worst?.ratio ?? Number.NaN, WORST_RATIO_MAX),
+    atMost("geometric mean of the ratios", meanRatio(results), meanMax),
+    atMost("worst ratio, without RENAME and MOVE", worst?.ratio ?? Number.NaN, worstMax),
     ...own,
   ];
 }

@@ -35,6 +35,7 @@ import {
   rowBudgets,
   rowChart,
 } from "./commands-report.ts";
+import { keepEveryday } from "./everyday.ts";
 import { MeasuredServer } from "./measured-server.ts";
 import { DATA_SIZES } from "./row.ts";
 import { RowClient } from "./row-client.ts";
@@ -51,6 +52,7 @@ const PEER_FACTOR = 0.4;
 
 interface CommandsFlags extends CommonFlags {
   only?: string[];
+  everyday?: true;
   sizes?: string[];
   rounds?: number;
   seconds?: number;
@@ -59,12 +61,13 @@ interface CommandsFlags extends CommonFlags {
   kvrocks?: string;
 }
 
-function chooseRows({ smoke, sizes, only }: CommandsFlags): SizedData[] {
+function chooseRows({ smoke, sizes, only, everyday }: CommandsFlags): SizedData[] {
   const offered = smoke ? SMOKE_SIZES : DATA_SIZES;
-  const chosen = chooseData(
+  const named = chooseData(
     offered.filter(({ name }) => sizes?.includes(name) ?? true),
     only,
   );
+  const chosen = everyday ? keepEveryday(named) : named;
   const known = chosen.flatMap((data) => data.rows.flatMap((row) => selectorsOf(data, row)));
   const unknown = only?.find((word) => !known.includes(word));
   if (unknown !== undefined)
@@ -131,7 +134,7 @@ async function measureCommands(benchmark: string, flags: CommandsFlags): Promise
   await sampleAll(chosen, servers, rounds, seconds);
   const rows = rankRows(chosen, servers);
   printRows(rows, servers);
-  const budgets = rowBudgets(rows);
+  const budgets = rowBudgets(rows, flags.everyday === true);
   const missed = printBudgets(budgets);
   const path = await saveResults(
     {
@@ -144,7 +147,7 @@ async function measureCommands(benchmark: string, flags: CommandsFlags): Promise
     },
     {
       path: options.out,
-      isLocal: options.isLocal || (benchmark === "commands" && (only ?? sizes) !== undefined),
+      isLocal: options.isLocal || (benchmark !== "bloom" && (only ?? sizes) !== undefined),
     },
   );
   console.log(`\nsaved ${path}`);
@@ -172,6 +175,7 @@ export const commandsCommand = benchmarkCommand("commands", { maxmemory: "2gb", 
     "commands, data sets with a colon, or both, e.g. get,geo:,hash:dump",
     (text) => text.toLowerCase().split(","),
   )
+  .option("--everyday", "only about 70 common rows, with budgets of their own")
   .option("--sizes <sizes>", "of small,middle", words(DATA_SIZES.map(({ name }) => name)))
   .option("--rounds <n>", "alternating rounds; medians are reported", count)
   .option("--seconds <s>", "time of one sample; take 0.5 to judge a single row", count)
@@ -179,7 +183,11 @@ export const commandsCommand = benchmarkCommand("commands", { maxmemory: "2gb", 
   .option("--before <checkout>", "measure dkv of this checkout too")
   .option("--kvrocks <program>", "measure Kvrocks too")
   .addHelpText("after", `\nData sets: ${Object.keys(DATA_SETS).join(" ")}`)
-  .action(exitAfter((flags: CommandsFlags) => measureCommands("commands", flags)));
+  .action(
+    exitAfter((flags: CommandsFlags) =>
+      measureCommands(flags.everyday ? "everyday" : "commands", flags),
+    ),
+  );
 
 export const bloomCommand = benchmarkCommand("bloom")
   .description("the rows of commands for BF.ADD and BF.EXISTS, beside SET and GET, at pipeline 16")
@@ -188,7 +196,7 @@ export const bloomCommand = benchmarkCommand("bloom")
       measureCommands("bloom", {
         ...flags,
         ...(!flags.smoke && { rounds: flags.quick ? 3 : 5, seconds: 0.3 }),
-        only: ["bf.add", "bf.exists", "set", "get"],
+        only: ["bf.add", "bf.exists", "set", "string:get"],
         pipeline: 16,
         peer: "none",
       }),

@@ -60,6 +60,8 @@ export interface RowOptions {
   readonly isCopy?: true;
   /** Budget for the server CPU of a request. */
   readonly microsMax?: number;
+  /** Budget for the ratio to the fastest peer. */
+  readonly ratioMax?: number;
 }
 
 export interface CommandRow extends RowOptions {

@@ -82,7 +82,7 @@ test.skipIf(!hasRedis)(
       const flags = [
         "--smoke",
         "--only",
-        "get,json.type,list:dump",
+        "string:get,json.type,list:dump",
         "--dir",
         directory,
         "--out",

@@ -1,5 +1,6 @@
 import { expect, test } from "bun:test";
 import { chooseData, labelOf, specsOf } from "../../bench/commands/catalog.ts";
+import { EVERYDAY_ROWS, keepEveryday } from "../../bench/commands/everyday.ts";
 import { DATA_SIZES } from "../../bench/commands/row.ts";
 import { COMMANDS } from "../../src/execution/table/command-table.ts";
 
@@ -26,4 +27,14 @@ test("every data command has a row in bench/commands/rows", () => {
 test("each row has a name of its own", () => {
   const names = ALL.flatMap(({ rows, title }) => rows.map((row) => `${labelOf(row)}, ${title}`));
   expect(names).toEqual([...new Set(names)]);
+});
+
+test("--everyday finds each row that it names", () => {
+  const found = keepEveryday(ALL).flatMap(({ name, size, rows }) =>
+    rows.map((row) => `${name} ${size.name} ${labelOf(row)}`),
+  );
+  const named = Object.entries(EVERYDAY_ROWS).flatMap(([data, labels]) =>
+    labels.map((label) => `${data} ${label}`),
+  );
+  expect(found.sort()).toEqual(named.sort());
 });

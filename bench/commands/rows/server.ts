@@ -88,4 +88,10 @@ function server({ name }: DataSize): DataSet | undefined {
   };
 }
 
-export const SERVER_SETS: DataSets = { script, transaction, message, server };
+/** INFO estimates how many keys expire. */
+function sessions({ name }: DataSize): DataSet | undefined {
+  if (name !== "small") return undefined;
+  return { title: "keys that expire", each: ["SET <key> <n> EX 9000"], rows: [row("INFO")] };
+}
+
+export const SERVER_SETS: DataSets = { script, transaction, message, server, sessions };

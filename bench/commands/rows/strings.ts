@@ -81,6 +81,31 @@ function bitmap({ bytes }: DataSize): DataSet {
   };
 }
 
+function chunked({ name }: DataSize): DataSet | undefined {
+  if (name !== "middle") return undefined;
+  const piece = filler(100_000);
+  return {
+    title: "long strings",
+    once: [
+      `SET page ${piece}`,
+      `SET bits ${piece.repeat(10)}`,
+      `SET ids ${piece}`,
+      "SETRANGE ids 12000000 x",
+    ],
+    invariant: "STRLEN ids",
+    rows: [
+      row("GET page", { variant: "of 100 KB", requestsMax: 256 }),
+      row("SETBIT bits 4<at>000 1", {
+        ...ANY_COUNT,
+        variant: "in 1 MB",
+        after: ["SETBIT bits 4<at>000 0"],
+      }),
+      row("BITCOUNT bits", { variant: "of 1 MB" }),
+      row("BITPOS ids 1", { variant: "early in 12 MB", ratioMax: 4 }),
+    ],
+  };
+}
+
 function hyperloglog({ name, elements }: DataSize): DataSet {
   const items = (prefix: string) => spaced(elements * 5, (at) => `${prefix}${at}`);
   return {
@@ -99,4 +124,4 @@ function hyperloglog({ name, elements }: DataSize): DataSet {
   };
 }
 
-export const STRING_SETS: DataSets = { string, counter, bitmap, hyperloglog };
+export const STRING_SETS: DataSets = { string, counter, bitmap, chunked, hyperloglog };
