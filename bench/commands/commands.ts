@@ -45,6 +45,8 @@ const RUN_SIZES = {
   quick: { rounds: 1, seconds: 0.02 },
   smoke: { rounds: 1, seconds: 0 },
 };
+/** Shorter samples of so few rows would measure the compiler. */
+const EVERYDAY_RUN_SIZES = { ...RUN_SIZES, full: { rounds: 3, seconds: 0.3 } };
 /** The first run of a row is this many times longer than a sample. */
 const WARM_FACTOR = 3;
 /** A peer compiles nothing and collects no garbage, so a shorter sample is as steady. */
@@ -126,7 +128,8 @@ async function sampleAll(
 
 /** Runs everything, prints, saves; returns how many budgets were missed. */
 async function measureCommands(benchmark: string, flags: CommandsFlags): Promise<number> {
-  const { rounds, seconds, pipeline, only, sizes } = { ...RUN_SIZES[sizeOf(flags)], ...flags };
+  const runSizes = flags.everyday ? EVERYDAY_RUN_SIZES : RUN_SIZES;
+  const { rounds, seconds, pipeline, only, sizes } = { ...runSizes[sizeOf(flags)], ...flags };
   const options = commonOptions(flags);
   const chosen = chooseRows(flags);
   const workspace = await Workspace.open(options);
