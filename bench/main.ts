@@ -42,6 +42,7 @@ import { seriesCommand } from "./streams/series.ts";
 import { streamsCommand } from "./streams/streams.ts";
 import { tlsCommand } from "./tls.ts";
 import { usersCommand } from "./users.ts";
+import { vectorSetsCommand } from "./vectors/vector-sets.ts";
 import { vectorsCommand } from "./vectors/vectors.ts";
 import { ycsbCommand } from "./ycsb.ts";
 
@@ -65,6 +66,7 @@ const COMMANDS = [
   largeDocumentCommand,
   searchCommand,
   vectorsCommand,
+  vectorSetsCommand,
   noisyCommand,
   memoryCommand,
   anySizeCommand,

@@ -56,7 +56,7 @@ const LAYOUT: Layout = {
       "records",
       "types/collections types/strings",
       "jobs types/trees",
-      "types/bloom types/json types/series types/streams",
+      "types/bloom types/json types/series types/streams types/vector-sets",
       "keyspace",
       "slots directory",
       "upkeep",
@@ -66,7 +66,7 @@ const LAYOUT: Layout = {
     search: [
       "shared",
       "text vectors",
-      "expressions",
+      "expressions vector-sets",
       "index",
       "caches",
       "query",
@@ -75,7 +75,7 @@ const LAYOUT: Layout = {
     ],
     commands: [
       "shared",
-      "access admin bloom cluster collections connection dump feed json keys pubsub scripts search series streams strings transactions",
+      "access admin bloom cluster collections connection dump feed json keys pubsub scripts search series streams strings transactions vector-sets",
     ],
   },
 };

@@ -63,6 +63,7 @@ import { INCREX_HANDLERS } from "./strings/strings-increx.ts";
 import { LCS_HANDLERS } from "./strings/strings-lcs.ts";
 import { RANGE_HANDLERS } from "./strings/strings-ranges.ts";
 import { TRANSACTION_HANDLERS } from "./transactions/transactions.ts";
+import { VECTOR_SET_HANDLERS } from "./vector-sets/vector-sets.ts";
 
 export const COMMAND_HANDLERS: Handlers = {
   ...CONNECTION_HANDLERS,
@@ -88,6 +89,7 @@ export const COMMAND_HANDLERS: Handlers = {
   ...BIT_HANDLERS,
   ...BITFIELD_HANDLERS,
   ...BIT_OPERATION_HANDLERS,
+  ...VECTOR_SET_HANDLERS,
   ...BLOOM_HANDLERS,
   ...GEO_HANDLERS,
   ...HASH_HANDLERS,

@@ -11,7 +11,8 @@ export type ObstacleKind = (typeof OBSTACLE_KINDS)[number];
 
 /** What each kind covers, for help texts. */
 export const OBSTACLE_MEANINGS: Readonly<Record<ObstacleKind, string>> = {
-  modules: "data of modules, apart from the JSON, Bloom filters and time series that dkv holds",
+  modules:
+    "data of modules, apart from the JSON, vector sets, Bloom filters and time series that dkv holds",
   arrays: "arrays of Redis 8.8",
   oversized: "keys with a name, value or element beyond dkv's limits",
   databases: "keys in databases that dkv does not have",

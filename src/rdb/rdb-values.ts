@@ -25,6 +25,7 @@ import {
   JSON_TYPE,
   type ModuleType,
   SERIES_TYPE,
+  VECTOR_SET_TYPE,
 } from "../base/record/data-types.ts";
 import { EXPIRY_MAX } from "../base/record/record.ts";
 import { CommandError } from "../base/reply-errors.ts";
@@ -49,6 +50,7 @@ import {
 } from "./rdb-reader.ts";
 import { readSeries, type SeriesPart } from "./rdb-series.ts";
 import { passStream, readStream, type StreamPart } from "./rdb-stream.ts";
+import { readVectorSet, type SetEntry } from "./rdb-vector-set.ts";
 import { readZiplist, readZipmap } from "./ziplist.ts";
 
 export interface RdbField {
@@ -73,6 +75,7 @@ type RdbValues = ByDataType<{
   [JSON_TYPE]: { readonly type: "JSON document"; readonly elements: Iterable<Buffer> };
   [BLOOM_TYPE]: { readonly type: "Bloom filter"; readonly elements: Iterable<FilterPart> };
   [SERIES_TYPE]: { readonly type: "time series"; readonly elements: Iterable<SeriesPart> };
+  [VECTOR_SET_TYPE]: { readonly type: "vector set"; readonly elements: Iterable<SetEntry> };
 }>;
 
 export type RdbValue<Type extends DataType = DataType> = RdbValues[Type & keyof RdbValues];
@@ -254,6 +257,11 @@ const MODULE_FORMS: Readonly<Record<ModuleType, ValueForm>> = {
   [BLOOM_TYPE]: {
     type: "Bloom filter",
     read: (reader) => ({ type: "Bloom filter", elements: readFilter(reader) }),
+    pass: passModule,
+  },
+  [VECTOR_SET_TYPE]: {
+    type: "vector set",
+    read: (reader) => ({ type: "vector set", elements: readVectorSet(reader) }),
     pass: passModule,
   },
   [SERIES_TYPE]: {

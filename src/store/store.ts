@@ -53,6 +53,7 @@ import { Stream } from "./types/streams/stream.ts";
 import { Strings } from "./types/strings/strings.ts";
 import { Values } from "./types/strings/values.ts";
 import type { TreeHost } from "./types/trees/page-sweeps.ts";
+import { VectorSet } from "./types/vector-sets/vector-set.ts";
 import { UnitWaits } from "./unit-waits.ts";
 import { Boundary } from "./units/boundary.ts";
 import type { Hold } from "./units/hold.ts";
@@ -132,6 +133,7 @@ export class Store {
   readonly stream: Stream;
   readonly json: JsonDocument;
   readonly series: Series;
+  readonly vectorSet: VectorSet;
   readonly indexes: IndexHook;
   /** Work on many elements, over several turns. */
   readonly jobs: Jobs;
@@ -197,6 +199,7 @@ export class Store {
     this.stream = new Stream(this.#records, host);
     this.json = new JsonDocument(this.#records, host);
     this.series = new Series(this.#records, host);
+    this.vectorSet = new VectorSet(this.#records, host);
     const scan = new KeyScan(parts, this.#records);
     this.keyspace = new Keyspace(this, parts, this.#records, scan);
     this.databases = new Databases(parts, this.#records, this.#values.guards);
@@ -395,6 +398,7 @@ export class Store {
       if (this.#records.hasWrites) {
         this.stream.pages.forget();
         this.series.pages.forget();
+        this.vectorSet.pages.forget();
         this.json.forget();
       }
       this.#records.unit.abort();

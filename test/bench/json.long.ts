@@ -9,7 +9,7 @@ const SMOKE_DEADLINE_MS = 300_000;
 const hasTools = Bun.which("redis-benchmark") !== null;
 if (!hasTools) console.log("skipped: these benchmarks need redis-benchmark");
 
-test.skipIf(!hasTools).each(["json", "large-document", "search", "vectors", "disk"])(
+test.skipIf(!hasTools).each(["json", "large-document", "search", "vectors", "vector-sets", "disk"])(
   "bench %s --smoke measures each of its budgets",
   async (name) => {
     const directory = mkdtempSync(`${tmpdir()}/dkv-bench-test-`);

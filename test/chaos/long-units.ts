@@ -1,5 +1,5 @@
 /**
- * Held units, wide units, edits of strings, long members and ranges, JSON documents, Bloom filters, time series and search during a campaign.
+ * Held units, wide units, edits of strings, long members and ranges, JSON documents, Bloom filters, vector sets, time series and search during a campaign.
  * Each ledger is a few keys of one slot, with a writer and two readers.
  *
  *     a write   raises the ledger's generation, stamps all its keys with that, and adds a receipt; slowly, widely or in parts
@@ -52,6 +52,7 @@ const NAMES = [
   "sums",
   "bits",
   "session",
+  "vectors",
 ];
 /** More than a command has without running in parts. */
 const MANY = Array.from({ length: 8200 }, (_, at) => `${at % 10}`);
@@ -77,7 +78,9 @@ const WRITE_MODULES = `
     redis.call('ts.createrule', KEYS[9], KEYS[10], 'aggregation', 'sum', 100)
   end
   for i = 0, 29 do redis.call('ts.add', KEYS[9], 30 * generation + i, 1) end
-  redis.call('ts.add', KEYS[9], 15 * generation, 1, 'on_duplicate', 'sum')`;
+  redis.call('ts.add', KEYS[9], 15 * generation, 1, 'on_duplicate', 'sum')
+  for i = 0, 9 do redis.call('vadd', KEYS[13], 'values', 2, generation, i, generation .. ':' .. i, 'setattr', '{"n":' .. generation .. '}') end
+  redis.call('vrem', KEYS[13], (generation - 1) .. ':0')`;
 
 const READ_MODULES = `
   local generation = tonumber(redis.call('get', KEYS[1]) or 0)
@@ -87,6 +90,10 @@ const READ_MODULES = `
   for i = 1, generation do
     if log[i] ~= i then return 'the document lacks ' .. i end
     if redis.call('bf.exists', KEYS[8], i) ~= 1 then return 'the filter lacks ' .. i end
+  end
+  if generation > 0 then
+    local newest = redis.call('vsim', KEYS[13], 'values', 2, 1, 0, 'count', 20, 'filter', '.n >= ' .. generation)
+    if #newest ~= 10 or redis.call('vcard', KEYS[13]) ~= 9 * generation + 1 then return 'other vectors in generation ' .. generation end
   end
   for i = 9, generation > 0 and 10 or 0 do
     local sum = redis.call('ts.range', KEYS[i], '-', '+', 'latest', 'aggregation', 'sum', '1000000000')[1][2].ok

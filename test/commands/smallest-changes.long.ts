@@ -26,6 +26,7 @@ const EXCEPTIONS = {
   "changes the layout of a series' root, and writes that whole":
     "ts.alter ts.createrule ts.deleterule",
   "is refused": "xcfgset xidmprecord",
+  "changes a page of codes, whose columns no short patch describes": "vadd vrem",
   "transfers a serialized value": "migrate restore restore-asking bf.loadchunk",
   "changes functions or indexes, and no value": `cluster|functions function|delete function|flush function|load function|restore
     ft._aliasaddifnx ft._aliasdelifx ft._alterifnx ft._createifnx ft._dropindexifx ft._write ft.aliasadd ft.aliasdel
@@ -114,6 +115,13 @@ const SUBJECTS: Record<string, Subject> = {
       ...inBatches("BF.MADD k", bytes / 400, (at) => [`${at}`]),
     ],
     changes: "BF.ADD k new#; BF.MADD k new#; BF.INSERT k ITEMS new#; BF.RESERVE n# 0.01 10",
+  },
+  "vector set": {
+    fill: (bytes) =>
+      Array.from({ length: Math.ceil(bytes / 2000) }, (_, at) =>
+        wordsOf(`VADD k VALUES 2 1 ${at} m${at} SETATTR ${"a".repeat(Math.min(bytes, 2000))}`),
+      ),
+    changes: "VSETATTR k m0 #",
   },
   document: {
     fill: (bytes) => {

@@ -387,6 +387,25 @@ describe.skipIf(!HAS_CHROMIUM)("the key browser", () => {
       await screenshot(page, "keys-filter");
     });
 
+    test("a vector set is created, gets an element, and shows its pages and neighbours", async () => {
+      await show();
+      await createKey("places", "Vectors", { Element: "east", Vector: "[1, 0]" });
+      await see("int8");
+      await database.run(
+        Array.from({ length: 60 }, (_, at) =>
+          `VADD places VALUES 2 -1 0 west${at} SETATTR {"n":${at}}`.split(" "),
+        ),
+      );
+      await press(page, "Add element");
+      await saveForm(page, { Element: "north", Vector: "0 1" });
+      await see('{"n":10}');
+      await content().getByRole("button", { name: "Next" }).click();
+      await see("west9");
+      await enter("Similar to an element", "east");
+      await see("0.5000");
+      await screenshot(page, "keys-vectors");
+    });
+
     test("a time series is created, gets samples, and shows as a chart that zooms", async () => {
       const start = Date.UTC(2026, 2, 1);
       const chart = (range: string) => page.getByRole("img", { name: `values from ${range}` });

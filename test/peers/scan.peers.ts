@@ -108,18 +108,16 @@ describe.each([...PEERS])(`$name, seed ${SEED}`, (peer) => {
     await expectEqual(source.ports[0]!, target.members[1]!.port, "--strict");
   });
 
-  test.if(!peer.isValkey && peer.major >= 8)(
-    "a module's key stops it, unless skipped",
+  test.if(!peer.isValkey && 100 * peer.major + peer.minor >= 808)(
+    "an array stops it, unless skipped",
     async () => {
       const [source, target] = [await startSource(peer), await startDkv()];
-      await askPort(source, "VADD", "vectors", "VALUES", "2", "1", "2", "a");
+      await askPort(source, "ARSET", "array", "0", "a");
       await askPort(source, "SET", "plain", "v");
       const words = [`redis://127.0.0.1:${source}`, "-p", target, "--scan", "--replace"];
-      expect(await new RunningImport(...words).result()).toMatch(
-        /^1: .*"vectors".*--skip modules/s,
-      );
-      const skipping = await new RunningImport(...words, "--skip", "modules").result();
-      expect(skipping).toMatch(/^0: Imported 1 key .*Skipped: modules \(1\)/s);
+      expect(await new RunningImport(...words).result()).toMatch(/^1: .*"array".*--skip arrays/s);
+      const skipping = await new RunningImport(...words, "--skip", "arrays").result();
+      expect(skipping).toMatch(/^0: Imported 1 key .*Skipped: arrays \(1\)/s);
     },
   );
 });

@@ -88,6 +88,26 @@ function bloom({ name, elements, several }: DataSize): DataSet {
   };
 }
 
+function vectorSets({ name, elements, several }: DataSize): DataSet | undefined {
+  // The benchmark vector-sets has a large set.
+  if (name !== "small") return undefined;
+  const add = `VADD <key> FP32 ${vector(0)} <new>`;
+  return {
+    title: `vector set of ${elements}`,
+    each: times(elements, (at) => `VADD <key> FP32 ${vector(at)} ${memberAt(at)} SETATTR {}`),
+    invariant: "VCARD <key>",
+    rows: [
+      ...rows("VCARD, VDIM, VINFO, VRANDMEMBER", "<key>"),
+      ...rows("VEMB, VGETATTR, VISMEMBER, VLINKS", "<key> <member>"),
+      row(`VRANGE <key> - + ${several}`),
+      row("VSIM <key> ELE <member>"),
+      row("VSETATTR <key> <member> <n>"),
+      row(add, { after: ["VREM <key> <new>"] }),
+      row("VREM <key> <new>", { before: [add] }),
+    ],
+  };
+}
+
 function largeFilters({ name, elements }: DataSize): DataSet | undefined {
   if (name !== "middle") return undefined;
   const filters = [
@@ -160,4 +180,10 @@ function search({ elements }: DataSize): DataSet {
   };
 }
 
-export const MODULE_SETS: DataSets = { json, bloom, "large-filters": largeFilters, search };
+export const MODULE_SETS: DataSets = {
+  json,
+  bloom,
+  "large-filters": largeFilters,
+  "vector-sets": vectorSets,
+  search,
+};

@@ -6,6 +6,7 @@
 export const JSON_TYPE = "ReJSON-RL";
 export const BLOOM_TYPE = "MBbloom--";
 export const SERIES_TYPE = "TSDB-TYPE";
+export const VECTOR_SET_TYPE = "vectorset";
 
 export const DATA_TYPES = [
   "string",
@@ -17,15 +18,22 @@ export const DATA_TYPES = [
   JSON_TYPE,
   BLOOM_TYPE,
   SERIES_TYPE,
+  VECTOR_SET_TYPE,
 ] as const;
 export type DataType = (typeof DATA_TYPES)[number];
 /** Redis has these in modules. They have no elements that could be read in pages. */
-export type ModuleType = typeof JSON_TYPE | typeof BLOOM_TYPE | typeof SERIES_TYPE;
+export type ModuleType =
+  | typeof JSON_TYPE
+  | typeof BLOOM_TYPE
+  | typeof SERIES_TYPE
+  | typeof VECTOR_SET_TYPE;
 
 export function isDataType(name: unknown): name is DataType {
   return DATA_TYPES.includes(name as DataType);
 }
 
 export function isModuleType(name: DataType): name is ModuleType {
-  return name === JSON_TYPE || name === BLOOM_TYPE || name === SERIES_TYPE;
+  return (
+    name === JSON_TYPE || name === BLOOM_TYPE || name === SERIES_TYPE || name === VECTOR_SET_TYPE
+  );
 }

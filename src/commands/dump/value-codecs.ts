@@ -1,7 +1,13 @@
 /** A row for each type: how its values leave the store in Redis's format, and how they enter it. */
 
 import { unreachable } from "../../base/assert.ts";
-import { BLOOM_TYPE, type DataType, JSON_TYPE, SERIES_TYPE } from "../../base/record/data-types.ts";
+import {
+  BLOOM_TYPE,
+  type DataType,
+  JSON_TYPE,
+  SERIES_TYPE,
+  VECTOR_SET_TYPE,
+} from "../../base/record/data-types.ts";
 import { ensure } from "../../rdb/byte-reader.ts";
 import { REDIS_70, REDIS_72 } from "../../rdb/rdb-dialects.ts";
 import { RdbType } from "../../rdb/rdb-reader.ts";
@@ -19,6 +25,7 @@ import { buildCollection, type CollectionValue } from "./collection-restore.ts";
 import { buildSeries } from "./series-restore.ts";
 import { buildStream, checkStream } from "./stream-restore.ts";
 import type { ValueFacts, ValueOutput } from "./value-writer.ts";
+import { buildVectorSet, LINKING_WORK } from "./vector-set-codec.ts";
 
 /** Memory that the elements of a payload take while they are sorted, for each of its bytes. An estimate. */
 const MEMORY_FACTOR = 2;
@@ -155,6 +162,17 @@ const CODECS: ValueCodecs = {
     build: buildFilter,
     restore: buildFilter,
   },
+  [VECTOR_SET_TYPE]: {
+    ...OF_MODULE,
+    count: ({ vectorSet }) => ({ count: vectorSet.open().count, fieldExpiry: 0 }),
+    work: ({ found, vectorSet }) => bulkOf(found) + LINKING_WORK * vectorSet.open().count,
+    write: (values, facts) => values.vectorSet(facts),
+    build: ({ store, job }, { elements }) => buildVectorSet(job, store, elements),
+    *restore({ store, job }, { elements }, payload) {
+      for (const _ of elements) yield;
+      return yield* buildVectorSet(job, store, payload.readAgain().elements);
+    },
+  },
   [SERIES_TYPE]: {
     ...OF_MODULE,
     count: ({ series }) => ({ count: series.open().count, fieldExpiry: 0 }),
@@ -184,6 +202,7 @@ export function factsOf(store: Store, key: Buffer): ValueFacts | undefined {
 
 /** Returns the row that builds `value`. */
 export function inputOf(value: Exclude<RdbValue, { type: "string" }>): ValueInput<RdbValue> {
+  if (value.type === "vector set") return CODECS[VECTOR_SET_TYPE];
   if (value.type === "JSON document") return CODECS[JSON_TYPE];
   if (value.type === "Bloom filter") return CODECS[BLOOM_TYPE];
   if (value.type === "time series") return CODECS[SERIES_TYPE];

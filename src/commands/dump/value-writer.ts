@@ -24,6 +24,7 @@ import { writeDocument } from "../../store/types/json/whole-text.ts";
 import { Samples } from "../../store/types/series/runs.ts";
 import { openSource, type SourceElements } from "../shared/job-sources.ts";
 import { StreamWriter } from "./stream-writer.ts";
+import { writeVectorSet } from "./vector-set-codec.ts";
 
 const SLICE_BYTES = 256 * 1024;
 const EXPIRING_HASH_TYPES = { redis: 24, valkey: 22 };
@@ -147,6 +148,10 @@ export class ValueWriter {
       this.doneCount += samples.count;
       if (outlet.isFull) yield* outlet.flush();
     }
+  }
+
+  vectorSet({ key }: ValueFacts): Steps {
+    return writeVectorSet(this.#parts, key, () => this.doneCount++);
   }
 
   *#nextBytes(key: Buffer, count: number, read: ReadSlice): Steps {

@@ -27,8 +27,7 @@ const OF_LATER_RELEASES = new Set(
   cluster|cancelslotmigrations cluster|flushslot cluster|getslotmigrations cluster|migrateslots
   cluster|migration cluster|slot-stats cluster|syncslots commandlog commandlog|get commandlog|help
   commandlog|len commandlog|reset hotkeys hotkeys|get hotkeys|help
-  hotkeys|reset hotkeys|start hotkeys|stop script|show sentinel trimslots vadd vcard
-  vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim`.split(/\s+/),
+  hotkeys|reset hotkeys|start hotkeys|stop script|show sentinel trimslots`.split(/\s+/),
 );
 const OF_MODULE = /^(bf|cf|cms|_?ft|json|tdigest|topk|ts)\.[a-z_]+$/;
 

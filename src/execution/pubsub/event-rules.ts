@@ -266,6 +266,7 @@ const RULES: readonly (readonly [commands: string, rule: EventRule])[] = [
 
   ...JSON_CHANGES.map((name) => [`json.${name}`, written("d", `json.${name}`)] as const),
   ["json.forget", written("d", "json.del")],
+  ["vadd vrem vsetattr", none],
   ["bf.reserve bf.add bf.madd bf.insert bf.loadchunk", none],
 
   ["ts.create", always("d", "ts.create")],

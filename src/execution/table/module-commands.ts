@@ -335,3 +335,80 @@ export const SERIES_COMMANDS: readonly AddedCommand[] = [
   labelQuery("ts.mrevrange", -4, "", "Return ranges by labels, the newest first", RANGES),
   labelQuery("ts.queryindex", -2, "", "List the series that have some labels", [MATCHERS]),
 ];
+
+const ELEMENT = text("element");
+const VECTORS = [
+  named(text("fp32")),
+  named(block("values", integer("dimensions"), many(double("coordinate")))),
+];
+const VECTOR = { name: "vector", type: "oneof", arguments: VECTORS };
+const VECTOR_OPTIONS = [
+  optional(token("cas")),
+  choice("quantization", "noquant", "q8", "bin"),
+  option(integer("ef")),
+  option(text("setattr")),
+  option(integer("m")),
+];
+const SIMILARITY = [
+  { ...VECTOR, arguments: [named(text("ele")), ...VECTORS] },
+  ...["withscores", "withattribs", "truth", "nothread"].map((name) => optional(token(name))),
+  ...[integer("count"), double("epsilon"), integer("ef"), text("filter"), integer("filter-ef")].map(
+    option,
+  ),
+];
+const ANY_COUNT = optional(integer("count"));
+const VECTOR_WORK =
+  "O(log(N)) for each name and O(sqrt(N)) for a search, where N is the number of elements";
+
+/** Redis has no ACL category for these. */
+export const VECTOR_SET_COMMANDS = commandsOf("module", VECTOR_WORK, {
+  vadd: row(
+    -5,
+    GROWS,
+    "Add or replace an element",
+    option(integer("reduce")),
+    VECTOR,
+    ELEMENT,
+    ...VECTOR_OPTIONS,
+  ),
+  vcard: row(2, `${READS} fast`, "Count the elements of a vector set"),
+  vdim: row(2, `${READS} fast`, "Return the number of dimensions"),
+  vemb: row(
+    -3,
+    `${READS} fast`,
+    "Return the vector of an element",
+    ELEMENT,
+    optional(token("raw")),
+  ),
+  vgetattr: row(3, `${READS} fast`, "Return the attributes of an element", ELEMENT),
+  vinfo: row(2, `${READS} fast`, "Describe a vector set"),
+  vismember: row(3, READS, "Test whether a vector set has an element", ELEMENT),
+  vlinks: row(
+    -3,
+    READS,
+    "Return the neighbours of an element",
+    ELEMENT,
+    optional(token("withscores")),
+  ),
+  vrandmember: row(-2, READS, "Return random elements", ANY_COUNT),
+  vrange: row(
+    -4,
+    READS,
+    "Return the elements between two names",
+    text("start"),
+    text("end"),
+    ANY_COUNT,
+  ),
+  vrem: row(3, SHRINKS, "Remove an element", ELEMENT),
+  vsetattr: row(
+    4,
+    `${GROWS} fast`,
+    "Set the attributes of an element",
+    ELEMENT,
+    text("attributes"),
+  ),
+  vsim: row(-4, READS, "Return the elements that are most similar to a vector", ...SIMILARITY),
+}).map((command) => ({
+  ...command,
+  info: { ...command.info, acl: command.info.acl!.replace(" module", "") },
+}));

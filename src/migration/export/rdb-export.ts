@@ -95,6 +95,7 @@ class RdbExport {
   #unselectedCount = 0;
   #releasedCount = 0;
   #consumerCount = 0;
+  #hasVectorSets = false;
   #hasDocuments = false;
   #hasFilters = false;
   #hasSeries = false;
@@ -287,6 +288,7 @@ class RdbExport {
         cause: error,
       });
     }
+    this.#hasVectorSets ||= facts?.content === PageContent.VECTOR_SET;
     this.#hasDocuments ||= facts?.content === PageContent.JSON;
     this.#hasFilters ||= facts?.content === PageContent.BLOOM;
     this.#hasSeries ||= facts?.content === PageContent.SERIES;
@@ -332,6 +334,8 @@ class RdbExport {
       note(
         `${this.#consumerCount} consumers of streams lose the time at which they last got an entry: the format of Redis 7.0 has no place for it`,
       );
+    if (this.#hasVectorSets)
+      note("the file has vector sets: the server that loads it has to be Redis 8 or later");
     if (this.#hasDocuments)
       note("the file has JSON documents: the server that loads it needs a module for JSON");
     if (this.#hasFilters)

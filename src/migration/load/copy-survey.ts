@@ -12,6 +12,7 @@ import type { FilterPart } from "../../rdb/module-values.ts";
 import type { SeriesPart } from "../../rdb/rdb-series.ts";
 import { bytesOfStrings, type StreamPart } from "../../rdb/rdb-stream.ts";
 import type { RdbValue } from "../../rdb/rdb-values.ts";
+import type { SetEntry } from "../../rdb/rdb-vector-set.ts";
 import { SHORT_KEY_BYTES_MAX } from "../../store/records/long-keys.ts";
 import type { Store } from "../../store/store.ts";
 import { partsFor } from "../../store/types/bloom/bloom-record.ts";
@@ -35,6 +36,8 @@ const DOCUMENT_PAGE_BYTES = 1024;
 const SERIES_PAGE_BYTES = 1024;
 /** The root of a series has so many bytes, and more for each rule and each sample of its tail. */
 const SERIES_ROOT_BYTES = 128;
+/** The fixed bytes of an element of a vector set: in its part, in the tree, and in its list. */
+const VECTOR_EXTRA_BYTES = 40;
 const RULE_BYTES = 56;
 /** An element that waits on disk for its sort has so many bytes more, and waits so often. */
 const SORTED_ELEMENT_BYTES = 20;
@@ -127,6 +130,7 @@ export class ValueSurvey {
     else if (value.type === "JSON document") yield* this.#addDocument(value.elements);
     else if (value.type === "Bloom filter") yield* this.#addFilter(value.elements);
     else if (value.type === "time series") yield* this.#addSeries(value.elements);
+    else if (value.type === "vector set") yield* this.#addVectorSet(value.elements);
     else missingCase(value);
   }
 
@@ -164,6 +168,21 @@ export class ValueSurvey {
     }
     bytes += run.count * 2 * NUMBER_BYTES;
     this.#addParts(bytes, Math.ceil(bytes / SERIES_PAGE_BYTES));
+  }
+
+  *#addVectorSet(entries: Iterable<SetEntry>): Generator<void> {
+    for (const { head, element } of entries) {
+      const { vector, name, attributes } = element;
+      const matrixBytes = this.isEmpty ? (head.matrix?.length ?? 0) : 0;
+      const bytes =
+        matrixBytes +
+        vector.length +
+        2 * name.length +
+        attributes.length +
+        head.shape.dimensions / 8;
+      this.noteLength(bytes);
+      yield this.#addParts(Math.ceil(bytes) + VECTOR_EXTRA_BYTES, 1);
+    }
   }
 
   #addParts(bytes: number, count: number): void {

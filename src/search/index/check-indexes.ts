@@ -4,14 +4,16 @@
  */
 
 import { AssertionError } from "../../base/assert.ts";
-import { SERIES_FORMAT } from "../../base/record/formats.ts";
+import { REDIS8_FORMAT, SERIES_FORMAT } from "../../base/record/formats.ts";
 import { Refusal } from "../../base/reply-errors.ts";
 import type { Databases } from "../../store/keyspace/databases.ts";
 import type { Keyspace } from "../../store/keyspace/keyspace.ts";
 import { NO_BYTES, PageContent } from "../../store/types/collections/page.ts";
 import { parsePath } from "../../store/types/json/path.ts";
 import { FILLED } from "../../store/types/trees/index-root.ts";
+import type { VectorSet } from "../../store/types/vector-sets/vector-set.ts";
 import type { IndexHook } from "../../store/units/index-hook.ts";
+import { problemOfSet } from "../vector-sets/check-sets.ts";
 import { coversKey } from "./catalog.ts";
 import {
   DocumentEntry,
@@ -29,6 +31,7 @@ const SCANNED_KEYS = 256;
 const SHOWN_KEY_BYTES = 80;
 const MISSING_SERIES_MAX = 20;
 const DAMAGED_LABELS = "the index of labels is damaged";
+const NEW_SET = "Restore the key from a backup, or delete it";
 const NEW_LABELS = "Run dkv export, and import its file into a new server or cluster";
 
 /** REQUIRES: nothing writes, and no read is interrupted. */
@@ -39,6 +42,8 @@ interface CheckedStore {
   readonly nowMs: number;
   readonly indexes: IndexHook;
   readonly keyspace: Keyspace;
+  readonly vectorSet: VectorSet;
+  select(bytes: Uint8Array, start: number, end: number): void;
   runUnit(action: () => void): Promise<void>;
 }
 
@@ -77,32 +82,55 @@ export async function checkIndexes(store: CheckedStore): Promise<string[]> {
       (missing) => problems.push(...missing),
       reportAs(DAMAGED_LABELS, NEW_LABELS),
     );
+  if (store.log.format >= REDIS8_FORMAT)
+    await eachKey(store, PageContent.VECTOR_SET, (key, database) => {
+      try {
+        store.select(key, 0, key.length);
+        store.vectorSet.open();
+        const problem = problemOfSet(indexesOf(store).vectorSets.ofOpenSet());
+        ensure(problem === undefined, `${problem}`);
+      } catch (error) {
+        const name = JSON.stringify(key.toString("latin1", 0, SHOWN_KEY_BYTES));
+        reportAs(
+          `the vector set ${name} of database ${database} is damaged`,
+          NEW_SET,
+        )(error as Error);
+      }
+    });
   return problems;
+}
+
+/** Visits the keys of one type, within units. */
+async function eachKey(
+  store: CheckedStore,
+  content: PageContent,
+  visit: (key: Buffer, database: number) => void,
+): Promise<void> {
+  const databases = await store.databases.inUse();
+  for (let cursor = 0; databases.length > 0; )
+    await store.runUnit(() => {
+      const database = databases[0]!;
+      store.database = database;
+      const { keys, next } = store.keyspace.scan(cursor, SCANNED_KEYS);
+      for (const each of keys) if (each.content === content) visit(each.key, database);
+      cursor = next;
+      if (next === 0) databases.shift();
+    });
 }
 
 /** Returns a problem for each of the first missing series. That index may have stale entries, so only one direction is checked. */
 async function checkLabels(store: CheckedStore): Promise<Set<string>> {
   const missing = new Set<string>();
   const { labels } = indexesOf(store);
-  const databases = await store.databases.inUse();
-  for (let cursor = 0; databases.length > 0; )
-    await store.runUnit(() => {
-      const database = databases[0]!;
-      store.database = database;
-      const space = store.databases.spaceOf(database);
-      const { keys, next } = store.keyspace.scan(cursor, SCANNED_KEYS);
-      for (const { key } of keys.filter(({ content }) => content === PageContent.SERIES)) {
-        const name = key.toString("latin1");
-        const entry = labels.entryOf(space, name);
-        ensure(entry !== "damaged", "it has a wrong entry for", name);
-        if (entry === "outdated" && missing.size < MISSING_SERIES_MAX)
-          missing.add(
-            `queries by labels miss a series of database ${database}. Send TS.ALTER ${JSON.stringify(key.toString())} without settings, and check again`,
-          );
-      }
-      cursor = next;
-      if (next === 0) databases.shift();
-    });
+  await eachKey(store, PageContent.SERIES, (key, database) => {
+    const name = key.toString("latin1");
+    const entry = labels.entryOf(store.databases.spaceOf(database), name);
+    ensure(entry !== "damaged", "it has a wrong entry for", name);
+    if (entry === "outdated" && missing.size < MISSING_SERIES_MAX)
+      missing.add(
+        `queries by labels miss a series of database ${database}. Send TS.ALTER ${JSON.stringify(key.toString())} without settings, and check again`,
+      );
+  });
   return missing;
 }
 

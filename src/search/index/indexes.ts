@@ -17,6 +17,7 @@ import type { OpenIndexes, Store } from "../../store/store.ts";
 import type { StoreParts } from "../../store/store-parts.ts";
 import type { IndexHook } from "../../store/units/index-hook.ts";
 import { StoreCacheHost } from "../shared/cache-host.ts";
+import { SetIndexes } from "../vector-sets/set-index.ts";
 import {
   definitionsOf,
   formatOfEntries,
@@ -38,6 +39,7 @@ class Indexes implements IndexHook {
   hasNotes = false;
   readonly cacheHost: StoreCacheHost;
   readonly labels: LabelIndex;
+  readonly vectorSets: SetIndexes;
   readonly #store: Store;
   readonly #parts: StoreParts;
   readonly #records: Records;
@@ -63,6 +65,7 @@ class Indexes implements IndexHook {
       limits: store,
       opened: new Set(),
     };
+    this.vectorSets = new SetIndexes(store, this.cacheHost);
     this.labels = new LabelIndex(store, this.#indexParts, onWatching);
   }
 

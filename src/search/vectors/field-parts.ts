@@ -9,6 +9,8 @@ export interface VectorParts {
   /** Copies `bytes`, which are at most CHUNK_BYTES. */
   write(number: number, bytes: Uint8Array): void;
   remove(number: number): void;
+  /** Returns an unused number for a head or a page of a list. Without this, the part COUNTER gives them out. */
+  takeNumber?(isHead: boolean): number | undefined;
 }
 
 /** Part of the format. The ranges hold only far parts (base/record/part-groups.ts), so tables keep their usual size. */
@@ -62,11 +64,19 @@ export class FieldParts implements VectorParts {
     this.#work += SCAN_WORK + (bytes >> SCAN_SHIFT);
   }
 
+  countRead(bytes: number): void {
+    this.#work += ACCESS_WORK + bytes;
+  }
+
+  takeNumber(isHead: boolean): number | undefined {
+    return this.#parts.takeNumber?.(isHead);
+  }
+
   read(number: number): Uint8Array | undefined {
     const bytes = this.#parts.read(number);
     // A patch that cannot be applied leaves an empty part.
     if (bytes?.length === 0) throw DAMAGED_FIELD;
-    this.#work += ACCESS_WORK + (bytes?.length ?? 0);
+    this.countRead(bytes?.length ?? 0);
     return bytes;
   }
 

@@ -113,7 +113,7 @@ export class ListPages {
   }
 
   /** Writes the head of an empty list. Returns its number. */
-  create(centre: Point, parentLength: number, list = this.#takeNumber()): number {
+  create(centre: Point, parentLength: number, list = this.#takeNumber(true)): number {
     const bytes = resized(undefined, this.#headBytes);
     putWord(bytes, Head.PARENT_LENGTH_AT, parentLength);
     bytes.set(centre, Head.CENTRE_AT);
@@ -133,7 +133,7 @@ export class ListPages {
     const end = last?.end ?? 0;
     const index = end % this.#pageEntries;
     const isNew = index === 0;
-    const page = isNew ? this.#takeNumber() : lastPage;
+    const page = isNew ? this.#takeNumber(false) : lastPage;
     const bytes = resized(isNew ? undefined : last!.codes.bytes, this.#pageBytesOf(index + 1));
     putWord(bytes, Page.LIST_AT, list);
     if (isNew) putWord(bytes, Page.PREVIOUS_AT, lastPage);
@@ -184,7 +184,9 @@ export class ListPages {
     return Page.BLOCKS_AT + Math.ceil(count / Block.ENTRIES) * Block.ENTRIES * this.#codeBytes;
   }
 
-  #takeNumber(): number {
+  #takeNumber(isHead: boolean): number {
+    const given = this.#parts.takeNumber(isHead);
+    if (given !== undefined) return given;
     const { COUNTER, LISTS, LISTS_END } = PartNumber;
     let number = this.#parts.readWords(COUNTER)[0] ?? LISTS_END;
     do number = number + 1 < LISTS_END ? number + 1 : LISTS;

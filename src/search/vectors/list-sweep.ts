@@ -52,6 +52,10 @@ export class ListSweep {
     this.#pointOf = pointOf;
   }
 
+  get isSampling(): boolean {
+    return this.#sample !== undefined;
+  }
+
   /** Returns false if there was nothing to do. */
   step(): boolean {
     this.#parts.beginStep();
@@ -101,8 +105,9 @@ export class ListSweep {
   #extendSample(sample: Sample): void {
     const { points, pointsMax, stride } = sample;
     while (sample.nextPage !== 0 && !this.#parts.isStepOver) {
+      const next = this.#lists.pages.page(sample.nextPage);
       const page =
-        this.#lists.pages.page(sample.nextPage) ?? linked(this.#lists.pages.lastPage(sample.list));
+        next?.list === sample.list ? next : linked(this.#lists.pages.lastPage(sample.list));
       const documents = idsOf(page).filter((_, index) => (page.end - index) % stride === 0);
       points.push(...documents.slice(0, pointsMax - points.length).map(this.#pointOf));
       sample.nextPage = points.length < pointsMax ? page.previous : 0;

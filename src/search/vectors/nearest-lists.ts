@@ -33,12 +33,12 @@ export class NearestLists {
   }
 
   /** Returns the next list, which may be gone if units have passed; undefined after the last. An interrupt loses none. */
-  next(): number | undefined {
+  next(pages = this.#pages): number | undefined {
     const byBound = this.#byBound;
     const byDistance = this.#byDistance;
     const sizeMax = byDistance.size + CENTRE_READS_MAX;
     while (byBound.topKey < byDistance.topKey && byDistance.size < sizeMax) {
-      const head = this.#pages.head(byBound.topId);
+      const head = pages.head(byBound.topId);
       const list = byBound.pop();
       if (head !== undefined) byDistance.push(distanceAt(this.#metric, this.#point, head.at), list);
     }

@@ -13,6 +13,8 @@ export const SLAB_BYTES = 128 * 1024;
 const END_MAX = 2 ** 31 - SLAB_BYTES;
 const GROWTH_SHARE = 1 / 4;
 
+type SlabHost = Pick<CacheHost, "memory" | "mayFill">;
+
 const freeAddresses: number[] = [];
 let end = Math.ceil(Area.END / SLAB_BYTES) * SLAB_BYTES;
 
@@ -32,13 +34,13 @@ function provideAddress(): boolean {
 export class Slabs {
   /** The number of slabs that have gone so far. */
   lostCount = 0;
-  readonly #host: CacheHost;
+  readonly #host: SlabHost;
   readonly #lesser: Slabs | undefined;
   readonly #held = new Set<DerivedCache>();
   readonly #use = { ms: 0 };
 
   /** The slabs of `lesser` give way to these. */
-  constructor(host: CacheHost, lesser?: Slabs) {
+  constructor(host: SlabHost, lesser?: Slabs) {
     this.#host = host;
     this.#lesser = lesser;
   }

@@ -21,7 +21,7 @@ import { type FieldData, type VectorQuery, VectorSearch } from "./vector-search.
 import { type VectorSpec, vectorBytesOf } from "./vector-spec.ts";
 
 /** A longer list is split. Tuning, not format. */
-const LIST_LENGTH_MAX = 512;
+export const LIST_LENGTH_MAX = 512;
 /** A list that awaits its split asks for a step after so many adds. */
 const ADDS_PER_STEP = 4;
 

@@ -47,6 +47,10 @@ class MoveJournal {
     this.position++;
   }
 
+  clear(): void {
+    this.#documents.length = 0;
+  }
+
   /** Returns undefined if the journal no longer reaches back to `position`. */
   since(position: number): number[] | undefined {
     const start = this.#documents.length - (this.position - position);
@@ -92,9 +96,11 @@ export class VectorLists {
     return this.append(linked(list), document, point);
   }
 
-  remove(document: number): void {
+  /** Returns the list that had the document. */
+  remove(document: number): number {
     const list = this.detach(document);
     if (this.isShort(list)) this.noteDue(list);
+    return list;
   }
 
   append(list: number, document: number, point: Point): number {

@@ -10,7 +10,12 @@
 
 import { missingCase } from "../../base/assert.ts";
 import { latin1Of, wordAt } from "../../base/bytes/bytes.ts";
-import { BLOOM_TYPE, JSON_TYPE, SERIES_TYPE } from "../../base/record/data-types.ts";
+import {
+  BLOOM_TYPE,
+  JSON_TYPE,
+  SERIES_TYPE,
+  VECTOR_SET_TYPE,
+} from "../../base/record/data-types.ts";
 import { orderHash } from "../../base/record/order-hash.ts";
 import { groupOffsetAt, MARKER_NUMBER } from "../../base/record/part-groups.ts";
 import {
@@ -54,6 +59,7 @@ import { keyScoreAt } from "../types/collections/sorted-set.ts";
 import { DocumentTally } from "./check-json.ts";
 import { SeriesTally } from "./check-series.ts";
 import { IndexTally, StreamTally } from "./check-stream.ts";
+import { VectorSetTally } from "./check-vector-set.ts";
 import type { Findings } from "./findings.ts";
 
 /** Keys of different pages are compared by so many bytes. */
@@ -268,6 +274,7 @@ class Tally {
   readonly #filter = new FilterTally();
   readonly #document = new DocumentTally();
   readonly #series = new SeriesTally();
+  readonly #vectorSet = new VectorSetTally();
   readonly #pieces = new PieceTally();
   readonly #chains = new ChainTally();
   #problem: string | undefined = undefined;
@@ -291,6 +298,8 @@ class Tally {
         return this.#document;
       case SERIES_TYPE:
         return this.#series;
+      case VECTOR_SET_TYPE:
+        return this.#vectorSet;
       case BLOOM_TYPE:
         return this.#filter;
       case "hash":
@@ -324,6 +333,8 @@ class Tally {
       this.#index.addPart(number, bytes.subarray(valueStart, valueEnd));
       return;
     }
+    this.#vectorSet.addPart(number, bytes.subarray(valueStart, valueEnd));
+    if (this.root?.content === PageContent.VECTOR_SET) return;
     this.#filter.addPart(number, valueEnd - valueStart);
     this.#document.addPart(number, bytes.subarray(valueStart, valueEnd));
     this.#series.addPart(number, bytes.subarray(valueStart, valueEnd));
@@ -439,6 +450,8 @@ class Tally {
     if (Number(content) === LOST_CONTENT) return LOST_CHANGE;
     if (content === PageContent.PARTS) return undefined;
     for (const [number, record] of this.#ungrouped) this.addPart(number, record);
+    // The numbers of its side parts have gaps.
+    if (content === PageContent.VECTOR_SET) return this.#vectorSet.problem;
     // A filter has no records for parts that are all zeros.
     const expected = content === PageContent.BLOOM ? count : partCount(root);
     if (this.parts !== expected) return `${this.parts} pages instead of ${expected}`;

@@ -9,6 +9,7 @@ import { contentOf } from "../types/collections/root.ts";
 import { packedProblem } from "./check-json.ts";
 import { isSoundSeriesRoot } from "./check-series.ts";
 import { isBrokenStreamRecord } from "./check-stream.ts";
+import { isSoundSetRoot } from "./check-vector-set.ts";
 
 type RecordValue = Pick<
   RecordView,
@@ -27,6 +28,10 @@ export function valueProblem(record: RecordValue): string | undefined {
     return type === RecordType.PAGED && isSoundSeriesRoot(bytes.subarray(valueStart, valueEnd))
       ? undefined
       : "a malformed time series";
+  if (content === PageContent.VECTOR_SET)
+    return type === RecordType.PAGED && isSoundSetRoot(bytes.subarray(valueStart, valueEnd))
+      ? undefined
+      : "a malformed vector set";
   if (type === RecordType.PACKED)
     return (content === PageContent.JSON ? packedProblem : pageProblem)(
       bytes,

@@ -20,8 +20,10 @@ const ONE_ZERO = Buffer.alloc(1);
 /** Returns the work for all bytes of the collection whose record `found` shows, in elements. An estimate. */
 export function bulkOf(found: RecordView): number {
   if (found.type !== RecordType.PAGED) return 0;
-  const { hashed, ordered, strings } = decodeRoot(found.bytes, found.valueStart);
-  const bytes = hashed.bytes + ordered.given * LEAF_BYTES + strings.given * STRING_RECORD_BYTES;
+  const { hashed, ordered, strings, content } = decodeRoot(found.bytes, found.valueStart);
+  // These parts of a vector set are its elements, whose bytes the root counts.
+  const stringBytes = content === PageContent.VECTOR_SET ? ELEMENT_BYTES : STRING_RECORD_BYTES;
+  const bytes = hashed.bytes + ordered.given * LEAF_BYTES + strings.given * stringBytes;
   return Math.ceil(bytes / ELEMENT_BYTES);
 }
 

@@ -1,6 +1,12 @@
 /** The types of values, one row each. commands/dump/value-codecs.ts has their rows for DUMP, RESTORE, imports and exports. */
 
-import { BLOOM_TYPE, type DataType, JSON_TYPE, SERIES_TYPE } from "../../base/record/data-types.ts";
+import {
+  BLOOM_TYPE,
+  type DataType,
+  JSON_TYPE,
+  SERIES_TYPE,
+  VECTOR_SET_TYPE,
+} from "../../base/record/data-types.ts";
 import { RecordType } from "../../base/record/record.ts";
 import { mayBeUnswept } from "../../base/record/unswept-roots.ts";
 import { exactlyIntegerAt } from "../../base/text/integer.ts";
@@ -14,6 +20,7 @@ import type { JsonDocument } from "../types/json/document.ts";
 import type { Series } from "../types/series/series.ts";
 import type { Stream } from "../types/streams/stream.ts";
 import type { Strings } from "../types/strings/strings.ts";
+import type { VectorSet } from "../types/vector-sets/vector-set.ts";
 
 /** Length of the longest 64-bit integer, with its sign. */
 const INTEGER_BYTES_MAX = 20;
@@ -29,6 +36,7 @@ export interface FoundValue {
   readonly stream: Stream;
   readonly json: JsonDocument;
   readonly series: Series;
+  readonly vectorSet: VectorSet;
 }
 
 interface ValueTypeRow {
@@ -121,6 +129,11 @@ const ROWS: Readonly<Record<ValueType["name"], ValueTypeRow>> = {
     encoding: () => "raw",
     bytes: ({ series }) => series.open().byteLength,
     sweep: ({ series }) => series.open(),
+  },
+  [VECTOR_SET_TYPE]: {
+    content: PageContent.VECTOR_SET,
+    encoding: () => "raw",
+    bytes: ({ vectorSet }) => vectorSet.open().byteLength,
   },
   damaged: {
     content: LOST_CONTENT,

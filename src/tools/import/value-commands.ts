@@ -9,11 +9,13 @@ import { missingCase } from "../../base/assert.ts";
 import { keySlotOf, type SlotHash } from "../../base/slots/slot.ts";
 import { TEMPORARY_PREFIX } from "../../base/temporary-keys.ts";
 import { formatDouble } from "../../base/text/double.ts";
+import { encodeElement, encodeShape } from "../../base/vectors/set-shape.ts";
 import { checksumBytes, crc64 } from "../../rdb/crc64.ts";
 import type { FilterPart } from "../../rdb/module-values.ts";
 import { LENGTH_64, RdbType } from "../../rdb/rdb-reader.ts";
 import { type StreamPart, streamIdText } from "../../rdb/rdb-stream.ts";
 import type { RdbField, RdbValue } from "../../rdb/rdb-values.ts";
+import type { SetEntry } from "../../rdb/rdb-vector-set.ts";
 import { RdbWriter } from "../../rdb/rdb-writer.ts";
 import type { Words } from "../../resp/request-encoder.ts";
 import { documentCommands } from "./document-commands.ts";
@@ -190,6 +192,21 @@ function* filterCommands(key: Word, read: () => Iterable<FilterPart>): Generator
   }
 }
 
+export function* vectorCommands(key: Word, entries: Iterable<SetEntry>): Generator<Words> {
+  let isFirst = true;
+  for (const { head, element } of entries) {
+    const matrix = isFirst && head.matrix !== undefined ? [head.matrix] : [];
+    yield [
+      "VADD",
+      key,
+      "STORED",
+      Buffer.concat([encodeShape(head.shape), ...matrix]),
+      encodeElement(element),
+    ];
+    isFirst = false;
+  }
+}
+
 /** `read` returns the value from its start. Streams and filters are read twice. */
 export function* valueCommands(key: Word, read: () => RdbValue): Generator<Words> {
   const value = read();
@@ -206,6 +223,8 @@ export function* valueCommands(key: Word, read: () => RdbValue): Generator<Words
       return yield* filterCommands(key, () => (read() as typeof value).elements);
     case "time series":
       return yield* seriesCommands(key, value.elements);
+    case "vector set":
+      return yield* vectorCommands(key, value.elements);
     case "sorted set":
       for (const part of partsOf(value.elements, ({ member }) => member.length))
         yield ["ZADD", key, ...part.flatMap(({ score, member }) => [formatDouble(score), member])];

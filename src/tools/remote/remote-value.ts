@@ -6,6 +6,7 @@ import {
   isModuleType,
   type ModuleType,
   SERIES_TYPE,
+  VECTOR_SET_TYPE,
 } from "../../base/record/data-types.ts";
 import { EXPIRY_MAX } from "../../base/record/record.ts";
 import { isUnknownCommand, itemsOf, mapOf, type ReplyValue } from "../client/reply-value.ts";
@@ -108,7 +109,7 @@ export class RemoteValue {
 
   async head(): Promise<ValueHead> {
     const type = ["TYPE", this.key];
-    const exact = await this.#askIfKnown(["PEXPIRETIME", this.key], type);
+    const exact = await this.askIfKnown(["PEXPIRETIME", this.key], type);
     if (exact !== undefined) {
       const atMs = exact[0] as number;
       return { type: exact[1] as string, expiry: atMs < 0 ? undefined : spanOf(atMs, atMs) };
@@ -137,6 +138,7 @@ export class RemoteValue {
   async #moduleBytes(type: ModuleType): Promise<number> {
     if (type === BLOOM_TYPE) return Number(mapOf(await this.read("BF.INFO")).get("Size"));
     if (type === SERIES_TYPE) return Number(mapOf(await this.read("TS.INFO")).get("memoryUsage"));
+    if (type === VECTOR_SET_TYPE) return Number(await this.read("VCARD")) * UNMEASURED_BYTES;
     return Number((await this.ask(["JSON.DEBUG", "MEMORY", this.key]))[0]);
   }
 
@@ -208,7 +210,7 @@ export class RemoteValue {
 
   /** Returns 1 for each of `members` that the set has, and 0 for the others. */
   async memberships(members: readonly string[]): Promise<readonly ReplyValue[]> {
-    const all = await this.#askIfKnown(["SMISMEMBER", this.key, ...members]);
+    const all = await this.askIfKnown(["SMISMEMBER", this.key, ...members]);
     if (all !== undefined) return itemsOf(all[0]);
     return this.ask(...members.map((member) => ["SISMEMBER", this.key, member]));
   }
@@ -216,7 +218,7 @@ export class RemoteValue {
   /** Returns the time at which each field expires; a negative number if it does not, or is missing. */
   async fieldExpiries(fields: readonly string[]): Promise<readonly number[]> {
     const words = ["HPEXPIRETIME", this.key, "FIELDS", `${fields.length}`, ...fields];
-    const times = itemsOf<number>((await this.#askIfKnown(words))?.[0]);
+    const times = itemsOf<number>((await this.askIfKnown(words))?.[0]);
     return fields.map((_, at) => Math.min(times[at] ?? -1, EXPIRY_MAX));
   }
 
@@ -255,7 +257,7 @@ export class RemoteValue {
   }
 
   /** Returns undefined if the server does not have the first command. */
-  async #askIfKnown(...commands: ByteWords[]): Promise<ReplyValue[] | undefined> {
+  async askIfKnown(...commands: ByteWords[]): Promise<ReplyValue[] | undefined> {
     const name = commands[0]![0]!;
     if (this.#server.lacking.has(name)) return undefined;
     const replies = await this.#server.ask(this.#place, commands);

@@ -20,7 +20,11 @@ const CHUNK_BYTES_MAX = 16 << 20;
 /** A longer document is not read: it would be in memory whole, at both servers and here. */
 const DOCUMENT_BYTES_MAX = 256 << 20;
 
-async function holding(budget: ByteBudget, wanted: number, compare: () => Comparison): Comparison {
+export async function holding(
+  budget: ByteBudget,
+  wanted: number,
+  compare: () => Comparison,
+): Comparison {
   const bytes = Math.min(wanted, budget.capacity);
   await budget.acquire(bytes);
   try {

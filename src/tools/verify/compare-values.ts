@@ -11,6 +11,7 @@ import {
   JSON_TYPE,
   type ModuleType,
   SERIES_TYPE,
+  VECTOR_SET_TYPE,
 } from "../../base/record/data-types.ts";
 import { UnheldValue } from "../../rdb/obstacles.ts";
 import { itemsOf } from "../client/reply-value.ts";
@@ -24,6 +25,7 @@ import {
 import { compareDocuments, compareFilters, compareSeries } from "./compare-modules.ts";
 import { compareStreams } from "./compare-streams.ts";
 import { compareStrings } from "./compare-strings.ts";
+import { compareVectorSets } from "./compare-vector-sets.ts";
 import { type Difference, differs, isSameTime, NOTHING, shown, timeText } from "./difference.ts";
 
 /** A payload ends with its version and checksum. */
@@ -47,6 +49,7 @@ export async function compareValues(
     }
     if (!isDataType(a.type)) return await compareOpaque(source!, target!, a.type, budget);
     if (a.type === "string") return await compareStrings(source!, target!, budget);
+    if (a.type === VECTOR_SET_TYPE) return await compareVectorSets(source!, target!, budget);
     if (a.type === JSON_TYPE) return await compareDocuments([source!, target!], budget);
     if (a.type === BLOOM_TYPE) return await compareFilters([source!, target!], budget);
     if (a.type === SERIES_TYPE) return await compareSeries([source!, target!], budget);

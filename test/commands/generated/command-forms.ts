@@ -82,6 +82,14 @@ const VALUES: Readonly<Record<string, string>> = {
   ...{ "timeseries:encoding": "UNCOMPRESSED", chunk_size: "128", duplicate_policy: "LAST" },
   ...{ on_duplicate: "SUM", aggregator: "twa", bucket_duration: "10", align: "1" },
   ...{ buckettimestamp: "+", "timeseries:filter": "m1=m1", reduce: "sum" },
+  ...{
+    fp32: "AAAABBBB",
+    "vadd:m": "16",
+    "vadd:reduce": "1",
+    "vsim:filter": ".n>1",
+    "vrange:start": "-",
+    "vrange:end": "+",
+  },
   // No connection can be made there.
   ...{ "migrate:host": "127.0.0.1", "migrate:port": "0" },
   ...{ "replicaof:host": "127.0.0.1", "replicaof:port": "0" },

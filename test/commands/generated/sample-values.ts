@@ -2,7 +2,9 @@
  * The values that generated requests work on: one of each type in each size. A test copies them to the keys of a request.
  * Elements are named m1, m2, …; streams have the group g, whose consumer c has read half of the entries.
  */
+
 import type { CommandSpec } from "../../../src/execution/table/command-table.ts";
+import { VECTOR_SET_COMMANDS } from "../../../src/execution/table/module-commands.ts";
 import { askEach, askValue, RawConnection, type ReplyValue } from "../../support/raw-connection.ts";
 import {
   FIRST_KEY,
@@ -26,6 +28,9 @@ export const TAG = "{t}";
 const STRING_ELEMENT = "0123456789".repeat(10);
 
 const numbers = (count: number): number[] => Array.from({ length: count }, (_, at) => at + 1);
+
+export const vectorAddition = (key: string, at: number): Words =>
+  `VADD ${key} VALUES 2 ${Math.sin(at)} ${Math.cos(at)} m${at} SETATTR {"n":${at}}`.split(" ");
 
 /** The requests that make a value, by the ACL category of the type's commands. */
 const MAKERS: Readonly<Record<string, (key: string, count: number) => Words[]>> = {
@@ -55,6 +60,7 @@ const MAKERS: Readonly<Record<string, (key: string, count: number) => Words[]>> 
     ["TS.CREATE", key, "LABELS", "m1", "m1"],
     ["TS.MADD", ...numbers(count).flatMap((at) => [key, `${at}`, `${at / 4}`])],
   ],
+  vectorset: (key, count) => numbers(count).map((at) => vectorAddition(key, at)),
   stream: (key, count) => [
     ...numbers(count).map((at) => ["XADD", key, `${at}-0`, "m1", `${at}`]),
     ["XGROUP", "CREATE", key, "g", "0"],
@@ -63,7 +69,8 @@ const MAKERS: Readonly<Record<string, (key: string, count: number) => Words[]>> 
 };
 
 /** Returns the types that a command works on; those of Redis 7.0 if it has no category of a type. */
-export function typesOf({ aclCategories }: CommandSpec): string[] {
+export function typesOf({ name, aclCategories }: CommandSpec): string[] {
+  if (VECTOR_SET_COMMANDS.some(({ info }) => info.name === name)) return ["vectorset"];
   if (aclCategories.includes("bitmap") || aclCategories.includes("scripting")) return ["string"];
   const own = aclCategories.filter((category) => category in MAKERS);
   return own.length > 0 ? own : ["string", "hash", "list", "set", "sortedset", "stream"];

@@ -1,7 +1,7 @@
 /** The data of the sweep: for each type one large value and many small ones, and a search index. Names are as in sample-values.ts. */
 import { askAll } from "../../support/dkv-cluster.ts";
 import { LIBRARY, READING_SCRIPT, SCRIPT } from "../generated/command-forms.ts";
-import { isError, type Words } from "../generated/sample-values.ts";
+import { isError, vectorAddition, type Words } from "../generated/sample-values.ts";
 
 export interface Scale {
   /** Of one request. */
@@ -44,6 +44,7 @@ const ADDERS: Readonly<Record<string, (key: string, numbers: number[]) => Words[
     ["TS.ADD", key, "0", "0", "ON_DUPLICATE", "LAST", "LABELS", "m1", "m1"],
     ["TS.MADD", ...all.flatMap((at) => [key, `${at}`, `${at / 4}`])],
   ],
+  vectorset: (key, all) => all.map((at) => vectorAddition(key, at)),
   stream: (key, all) => [
     ...(all[0] === 1 ? [["XGROUP", "CREATE", key, "g", "0", "MKSTREAM"]] : []),
     ...all.map((at) => ["XADD", key, `${at}-0`, "m1", `${at}`]),

@@ -81,6 +81,9 @@ const CASES = [
     "json.strlen large:json $..*",
   ],
   'json.strappend small:json $.text "«abcdefgh»"',
+  "vsim large:vectorset ele m1 count <elements> withscores withattribs",
+  "vsim large:vectorset ele m1 truth filter .n<0",
+  "vrandmember large:vectorset -<elements>",
   "ts.range large:timeseries - + aggregation twa 2",
   "ts.mrange - + filter m1=m1 groupby m1 reduce sum",
   ...[

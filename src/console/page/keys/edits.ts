@@ -7,6 +7,7 @@ import {
   type DataType,
   JSON_TYPE,
   SERIES_TYPE,
+  VECTOR_SET_TYPE,
 } from "../../../base/record/data-types.ts";
 import type { ConsoleReply } from "../../api/answers.ts";
 import { type CheckedEdit, type EditCheck, sendEdit } from "./checked-edit.ts";
@@ -125,6 +126,11 @@ function isAbsent(type: ElementsType, name: string): Condition[] {
   }
 }
 
+export function vectorWords(text: string): string[] {
+  const numbers = text.match(/[^\s,[\]]+/g) ?? [];
+  return ["VALUES", `${numbers.length}`, ...numbers];
+}
+
 function additionOf(type: Exclude<DataType, "string">, element: TypedElement): string[] {
   const { name = "", value = "", score = "", isFirst } = element;
   switch (type) {
@@ -142,6 +148,8 @@ function additionOf(type: Exclude<DataType, "string">, element: TypedElement): s
       return ["JSON.SET", "$", value];
     case BLOOM_TYPE:
       return ["BF.RESERVE", element.errorRate!, element.capacity!];
+    case VECTOR_SET_TYPE:
+      return ["VADD", ...vectorWords(value), name];
     case SERIES_TYPE:
       return element.retentionMs === undefined
         ? ["TS.CREATE"]
@@ -229,6 +237,10 @@ export function addElement(target: BrowsedKey, type: ElementsType, element: Type
 
 export const addItem = (target: BrowsedKey, item: string) =>
   send(target, ["BF.INSERT", target.key, "NOCREATE", "ITEMS", item], DONE);
+
+/** `words` are a command without its key. */
+export const changeVectorSet = (target: BrowsedKey, words: string[]) =>
+  sendChecked(target, [hasType(VECTOR_SET_TYPE)], [words]);
 
 export const addSample = (target: BrowsedKey, time: string, value: string) =>
   sendChecked(target, [hasType(SERIES_TYPE)], [["TS.ADD", time, value]]);

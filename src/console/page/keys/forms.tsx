@@ -4,6 +4,7 @@ import {
   type DataType,
   JSON_TYPE,
   SERIES_TYPE,
+  VECTOR_SET_TYPE,
 } from "../../../base/record/data-types.ts";
 import { countOf, durationText } from "../ui/figures.ts";
 import {
@@ -42,6 +43,7 @@ export const ELEMENT_NOUNS: Readonly<Record<DataType, string>> = {
   [JSON_TYPE]: "byte",
   [BLOOM_TYPE]: "item",
   [SERIES_TYPE]: "sample",
+  [VECTOR_SET_TYPE]: "element",
 };
 
 export const pluralOf = (type: DataType): string =>
@@ -76,6 +78,10 @@ const RETENTION: EditField = {
   kind: "plain",
   hint: "Such as 12h or 30d. Empty: it keeps all samples.",
 };
+export const VECTOR_FIELDS: readonly EditField[] = [
+  { name: "member", label: "Element", kind: "line" },
+  { name: "value", label: "Vector", kind: "plain", hint: "Numbers, such as 0.1, -2, 3." },
+];
 const TTL: EditField = {
   name: "ttl",
   label: "Time to live",
@@ -99,6 +105,7 @@ const ELEMENT_FIELDS: Readonly<Record<DataType, readonly EditField[]>> = {
   [JSON_TYPE]: [JSON_VALUE],
   [BLOOM_TYPE]: [CAPACITY, ERROR_RATE],
   [SERIES_TYPE]: [RETENTION],
+  [VECTOR_SET_TYPE]: VECTOR_FIELDS,
 };
 
 const elementOf = ({

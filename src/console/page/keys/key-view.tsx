@@ -6,6 +6,7 @@ import {
   type DataType,
   JSON_TYPE,
   SERIES_TYPE,
+  VECTOR_SET_TYPE,
 } from "../../../base/record/data-types.ts";
 import { showBytes } from "../bytes.ts";
 import { bytesText } from "../ui/figures.ts";
@@ -29,6 +30,7 @@ import { SeriesValue } from "./series/series-view.tsx";
 import { factsOf, type KeyFacts } from "./sources.ts";
 import { StreamGroups } from "./stream-groups.tsx";
 import { StringViewer } from "./string-views.tsx";
+import { VectorSetValue } from "./vector-set-view.tsx";
 
 /** A longer name gets a box that scrolls. */
 const NAME_BYTES_SHORT = 100;
@@ -67,6 +69,7 @@ function StreamValue(props: ValueProps) {
 function Value({ type, ...props }: ValueProps & { readonly type: DataType }) {
   if (type === "string") return <StringValue {...props} />;
   if (type === JSON_TYPE) return <JsonValue {...props} />;
+  if (type === VECTOR_SET_TYPE) return <VectorSetValue {...props} />;
   if (type === BLOOM_TYPE) return <BloomValue {...props} />;
   if (type === SERIES_TYPE) return <SeriesValue {...props} />;
   return type === "stream" ? <StreamValue {...props} /> : <ElementTable {...props} type={type} />;

@@ -6,6 +6,7 @@ import {
   JSON_TYPE,
   type ModuleType,
   SERIES_TYPE,
+  VECTOR_SET_TYPE,
 } from "../../../base/record/data-types.ts";
 
 export const KEY_TYPES: Readonly<Record<DataType, string>> = {
@@ -17,6 +18,7 @@ export const KEY_TYPES: Readonly<Record<DataType, string>> = {
   stream: "Stream",
   [JSON_TYPE]: "JSON",
   [BLOOM_TYPE]: "Bloom",
+  [VECTOR_SET_TYPE]: "Vectors",
   [SERIES_TYPE]: "Time series",
 };
 

@@ -5,6 +5,7 @@ import {
   isDataType,
   JSON_TYPE,
   SERIES_TYPE,
+  VECTOR_SET_TYPE,
 } from "../../../base/record/data-types.ts";
 import type { ConsoleReply } from "../../api/answers.ts";
 import type { ScanAnswer, ScanQuestion } from "../../api/keys-answers.ts";
@@ -36,6 +37,7 @@ const LENGTH_COMMANDS: Readonly<Record<DataType, string>> = {
   [JSON_TYPE]: "JSON.DEBUG MEMORY",
   [BLOOM_TYPE]: "BF.CARD",
   [SERIES_TYPE]: "TS.INFO",
+  [VECTOR_SET_TYPE]: "VCARD",
 };
 
 export interface BrowsedKey {

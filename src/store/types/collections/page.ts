@@ -62,6 +62,7 @@ export const PageContent = {
   INDEX: 9,
   PARTS: 10,
   SERIES: 11,
+  VECTOR_SET: 12,
 } as const;
 export type PageContent = (typeof PageContent)[keyof typeof PageContent];
 

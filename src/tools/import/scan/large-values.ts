@@ -8,11 +8,14 @@ import {
   JSON_TYPE,
   type ModuleType,
   SERIES_TYPE,
+  VECTOR_SET_TYPE,
 } from "../../../base/record/data-types.ts";
+import { elementExcess, quantizedBytesOf } from "../../../base/vectors/set-shape.ts";
 import { BeyondLimit } from "../../../rdb/byte-reader.ts";
 import { UnheldValue } from "../../../rdb/obstacles.ts";
 import { startOf } from "../../../rdb/rdb-series.ts";
 import type { RdbValue } from "../../../rdb/rdb-values.ts";
+import { readPayload } from "../../../rdb/rdb-values.ts";
 import type { Words } from "../../../resp/request-encoder.ts";
 import { itemsOf, mapOf } from "../../client/reply-value.ts";
 import { describeSeries, samplePages } from "../../remote/remote-series.ts";
@@ -23,10 +26,16 @@ import {
   timeMsOf,
   ValueChanged,
 } from "../../remote/remote-value.ts";
+import {
+  describeVectorSet,
+  hasRanges,
+  namePages,
+  readElements,
+} from "../../remote/remote-vector-set.ts";
 import { documentCommands } from "../document-commands.ts";
 import { checkNan, seriesCommands } from "../series-commands.ts";
 import type { TargetFacts } from "../target-facts.ts";
-import { bitCommands, StreamOutline, valueCommands } from "../value-commands.ts";
+import { bitCommands, StreamOutline, valueCommands, vectorCommands } from "../value-commands.ts";
 
 const PENDING_PAGE = 1000;
 /** In a payload: twice the ID, the time and the count. */
@@ -61,6 +70,7 @@ async function* commandsOf(
   if (type === JSON_TYPE) return yield* documentCommands(name, [await documentOf(value)]);
   if (type === BLOOM_TYPE) return yield* filterCommands(value, name);
   if (type === SERIES_TYPE) return yield* sampleCommands(value, name, facts);
+  if (type === VECTOR_SET_TYPE) return yield* vectorSetCommands(value, name);
   const { pageLength } = await value.size(type);
   if (type === "stream") yield* streamCommands(value, name, pageLength, facts.valueBytesMax);
   else yield* pageCommands(pagesOf(value, type, pageLength), name);
@@ -88,6 +98,29 @@ async function* filterCommands(value: RemoteValue, name: Buffer): AsyncGenerator
       yield* bitCommands(name, offset, bits);
       offset += bits.length;
     }
+}
+
+async function* vectorSetCommands(value: RemoteValue, name: Buffer): AsyncGenerator<Words> {
+  const shape = await describeVectorSet(value);
+  // Only DUMP shows the matrix of REDUCE.
+  if (shape.inputDimensions > 0 || !(await hasRanges(value))) {
+    const payload = await value.read("DUMP");
+    if (payload !== null)
+      yield* valueCommands(name, () => readPayload(bytesOfText(payload as string)));
+    return;
+  }
+  const head = { shape, matrix: undefined };
+  for await (const names of namePages(value, shape.count)) {
+    const elements = (await readElements(value, names)).filter((each) => each !== undefined);
+    const excess = elements.map(elementExcess).find(Boolean);
+    if (excess !== undefined) throw new BeyondLimit(excess);
+    if (elements.some(({ vector }) => vector.length !== quantizedBytesOf(shape)))
+      throw new ValueChanged();
+    yield* vectorCommands(
+      name,
+      elements.map((element) => ({ head, element })),
+    );
+  }
 }
 
 /** Copies the samples up to the newest one at the start. */

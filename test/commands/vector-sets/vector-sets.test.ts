@@ -1,0 +1,198 @@
+/** Vector sets against their model, at their limits, and with malformed input. */
+import { afterAll, beforeAll, beforeEach, expect, spyOn, test } from "bun:test";
+import { REDIS8_FORMAT } from "../../../src/base/record/formats.ts";
+import { Refusal } from "../../../src/base/reply-errors.ts";
+import { crc64 } from "../../../src/rdb/crc64.ts";
+import { footerOf } from "../../../src/rdb/rdb-writer.ts";
+import { checkIndexes } from "../../../src/search/index/check-indexes.ts";
+import { indexesOf } from "../../../src/search/index/indexes.ts";
+import { SetGraph } from "../../../src/search/vector-sets/set-graph.ts";
+import { atOnce } from "../../../src/store/jobs/job.ts";
+import type { VectorSet } from "../../../src/store/types/vector-sets/vector-set.ts";
+import { Log } from "../../../src/wal/log.ts";
+import { imageOf, StartingNode } from "../../migration/load/starting-node.ts";
+import {
+  blobOf,
+  filterRequests,
+  QUANTIZATIONS,
+  VectorSetModel,
+} from "../../model/vector-set-model.ts";
+import { SimRandom } from "../../sim/random.ts";
+import { checkOf } from "../../store/door-support.ts";
+import { askAll } from "../../support/dkv-cluster.ts";
+
+const SEED = Number(process.env["DKV_MODEL_SEED"] ?? 1);
+/** DUMP of Redis 8.8 after VADD r REDUCE 2 VALUES 3 1 2 3 a NOQUANT, without its footer. */
+const REDUCED =
+  "0781bde72da2bb1eb400020202010250000201020305c30f18043acd133f3ae0050300bf200f003f0501610508e8dc723f9be8a13e0206020102800100000002000220020002804069b1e900";
+
+let dkv: StartingNode;
+const ask = async (line: string, ...more: string[]) =>
+  (await askAll(dkv.port, [[...line.split(" "), ...more]]))[0];
+const payloadOf = (body: Buffer) => Buffer.concat([body, footerOf(crc64(body))]).toString("latin1");
+const storeOf = () => dkv.server.context.store;
+
+function withSet(key: string, action: (set: VectorSet) => void): Promise<void> {
+  return storeOf().runUnit(() => {
+    storeOf().select(Buffer.from(key), 0, key.length);
+    action(storeOf().vectorSet.open());
+  });
+}
+
+beforeAll(async () => {
+  dkv = await new StartingNode(imageOf({})).start();
+});
+beforeEach(() => ask("FLUSHALL"));
+afterAll(() => dkv.stop());
+
+test(
+  `a set grows, shrinks and vanishes as its model does, seed ${SEED}`,
+  () => new VectorSetModel(new SimRandom(SEED)).live(dkv.port),
+  120_000,
+);
+
+test.each([...QUANTIZATIONS])(
+  "COPY, RENAME and RESTORE keep a set of %s, and writes keep its expiry",
+  async (quantization) => {
+    const model = new VectorSetModel(new SimRandom(SEED), quantization);
+    await model.write(dkv.port, quantization === "BIN" ? 1500 : 300);
+    expect(await ask("RESTORE a 4000000000000", `${await ask("DUMP vectors")}`, "ABSTTL")).toBe(
+      "OK",
+    );
+    for (const line of ["COPY a b", "RENAME b vectors", "DEL a"]) await ask(line);
+    await model.write(dkv.port, 200, 0.4);
+    await model.check(dkv.port);
+    expect(await ask("PEXPIRETIME vectors")).toBe(4_000_000_000_000);
+    expect(await checkIndexes(storeOf())).toEqual([]);
+  },
+  120_000,
+);
+
+test("vectors that are longer than a point and a part are listed and found", async () => {
+  const model = new VectorSetModel(new SimRandom(SEED), "NOQUANT", 8200);
+  const blobs = Array.from({ length: 150 }, () => blobOf(model.vector()));
+  await askAll(
+    dkv.port,
+    blobs.map((blob, at) => ["VADD", "k", "FP32", blob, `${at}`, "NOQUANT"]),
+  );
+  expect(await ask("VREM k 3")).toBe(1);
+  expect(await ask("VSIM k FP32", blobs[149]!, "COUNT", "1")).toEqual(["149"]);
+  expect(await checkIndexes(storeOf())).toEqual([]);
+}, 120_000);
+
+test("equal, zero and infinite vectors hide no other, and their graph is mutual and connected", async () => {
+  const count = 1500;
+  const values = (at: number) => ["0 0", "inf 1", "-1 1"][at] ?? "1 1";
+  await askAll(
+    dkv.port,
+    Array.from({ length: count }, (_, at) =>
+      `VADD k VALUES 2 ${values(at)} ${at} NOQUANT`.split(" "),
+    ),
+  );
+  expect(await ask("VSIM k VALUES 2 -1 0.9 COUNT 1")).toEqual(["2"]);
+  expect(await ask("VSIM k VALUES 2 inf 1")).toHaveLength(10);
+  const graph = new SetGraph(count, 0);
+  await withSet("k", () =>
+    atOnce(
+      graph.build(storeOf().jobs.detached(), () => indexesOf(storeOf()).vectorSets.ofOpenSet()),
+    ),
+  );
+  const layers = Array.from({ length: count }, (_, number) => graph.layersOf(number));
+  const reached = new Set([0]);
+  for (const number of reached)
+    for (const [level, links] of layers[number]!.entries()) {
+      expect(new Set([number, ...links]).size).toBe(1 + links.length);
+      expect(links.filter((other) => !layers[other]![level]!.includes(number))).toEqual([]);
+      for (const other of links) reached.add(other);
+    }
+  expect([reached.size, layers[0]!.length]).toEqual([count, 3]);
+}, 120_000);
+
+test("VINFO and VLINKS show one layer with the nearest elements", async () => {
+  for (const rest of ["1 0 a", "-1 0 b", "0 1 c SETATTR {}", "1 0 a"])
+    await ask(`VADD k VALUES 2 ${rest} NOQUANT M 4`);
+  expect(await ask("VLINKS k a WITHSCORES")).toEqual([["c", "0.5", "b", "0"]]);
+  expect(`${await ask("VINFO k")}`).toBe(
+    "quant-type,f32,hnsw-m,4,vector-dim,2,projection-input-dim,0,size,3,max-level,0,attributes-count,1,vset-uid,0,hnsw-max-node-uid,4",
+  );
+});
+
+test("a set keeps the matrix that it came with", async () => {
+  const body = Buffer.from(REDUCED, "hex");
+  await ask("RESTORE standard 0", payloadOf(body));
+  // The string is compressed, so this quadruples the whole first row.
+  body[body.indexOf("3acd133f", "hex") + 3] = 0x40;
+  await ask("RESTORE first 0", payloadOf(body));
+  await ask("RESTORE own 0", `${await ask("DUMP first")}`);
+  for (const key of ["standard", "own"]) await ask(`VADD ${key} REDUCE 2 VALUES 3 1 2 3 b NOQUANT`);
+  expect(await ask("VEMB standard b RAW")).toEqual((await ask("VEMB standard a RAW"))!);
+  expect(Number(((await ask("VEMB own b")) as string[])[0])).toBeCloseTo(24 / Math.sqrt(3));
+});
+
+test("a request beyond a limit is refused, and names the limit", async () => {
+  expect(await ask("VADD k VALUES 1 1", "n".repeat(4097))).toContain("at most 4096 bytes");
+  expect(await ask("VADD k REDUCE 2049 FP32", "AAAA".repeat(2049), "a")).toContain("above 4194304");
+  expect(await ask("VADD k STORED short element")).toBe("-ERR invalid vector specification");
+  expect(await ask("EXISTS k")).toBe(0);
+  expect(await ask("VADD k VALUES 1 1 a SETATTR", `{"a":[${"1,".repeat(50_000)}1]}`)).toBe(1);
+  expect(await ask("VSIM k ELE a FILTER", `${"1 in .a or ".repeat(99)}1`)).toContain(
+    "too much work",
+  );
+  expect(await ask("VSIM k ELE a FILTER", "(".repeat(262_145))).toContain("at most 262144 bytes");
+  expect(await ask("VSIM k ELE a FILTER", `${"(".repeat(50_000)}1${")".repeat(50_000)}`)).toEqual([
+    "a",
+  ]);
+});
+
+test(`malformed filters, attributes and payloads get an answer, seed ${SEED}`, async () => {
+  const random = new SimRandom(SEED);
+  const kindsOf = async (requests: string[][]) =>
+    new Set((await askAll(dkv.port, requests)).map((reply) => `${reply}`.slice(0, 12)));
+  expect(await kindsOf(filterRequests(random, 1000))).toEqual(
+    new Set(["1", "0", "", "a", "-ERR syntax "]),
+  );
+  const restores = Array.from({ length: 400 }).flatMap(() => {
+    const body = Buffer.from(REDUCED, "hex");
+    body[10 + random.below(body.length - 10)] = random.below(random.pick([8, 256]));
+    return [
+      ["RESTORE", "k", "0", payloadOf(body), "REPLACE"],
+      ["VSIM", "k", "VALUES", "2", "1", "1"],
+    ];
+  });
+  expect([...(await kindsOf(restores))]).toEqual(expect.arrayContaining(["OK", "-ERR Bad dat"]));
+  expect(await checkIndexes(storeOf())).toEqual([]);
+});
+
+test("nothing is logged while the cluster cannot have the format", async () => {
+  const raise = spyOn(Log.prototype, "raiseFormat").mockImplementation(() => undefined);
+  const node = await new StartingNode(imageOf({})).start();
+  raise.mockRestore();
+  const { log } = node.server.context.store;
+  log.refusalOfFormat = (format) => (format < REDIS8_FORMAT ? undefined : new Refusal("ERR old"));
+  const { nextSequence } = log;
+  const requests = [
+    "VADD k VALUES 1 1 a".split(" "),
+    ["RESTORE", "k", "0", payloadOf(Buffer.from(REDUCED, "hex"))],
+  ];
+  expect(await askAll(node.port, requests)).toEqual(["-ERR old", "-ERR old"]);
+  expect(log.nextSequence).toBe(nextSequence);
+  await node.stop();
+});
+
+test.each<[string, (set: VectorSet) => unknown]>([
+  ["wrong code", (set) => set.replace(0, { ...set.element(0), vector: set.element(1).vector })],
+  ["no name leads", (set) => set.replace(0, set.element(1))],
+  ["do not add up", (set) => set.root.listedCount--],
+  ["elements instead of", (set) => set.root.count++],
+])("dkv check finds damage: %s", async (problem, damage) => {
+  await new VectorSetModel(new SimRandom(SEED)).write(dkv.port, 250);
+  await withSet("vectors", (set) => {
+    damage(set);
+    set.save();
+  });
+  const problems = await checkIndexes(storeOf());
+  await dkv.stop();
+  const { damage: ofFiles } = checkOf(dkv.fileSystem);
+  dkv = await new StartingNode(imageOf({})).start();
+  expect(JSON.stringify(ofFiles.length > 0 ? ofFiles : problems)).toContain(problem);
+});
