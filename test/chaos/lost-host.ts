@@ -28,15 +28,22 @@ const REPLY_MS_MAX = 60_000;
 const REST_MS = 40;
 const READ_KEYS = 200;
 
+let keyCount = 0;
 const until = makeUntil(EVEN_MS_MAX, 500);
 const say = (line: string) => process.stdout.write(`${line}\n`);
+
+/** A client that has asked for its id is forwarded, and gets no MOVED. */
+async function connect({ address }: LabNode): Promise<RespSocket> {
+  const socket = await RespSocket.open(address, REPLY_MS_MAX);
+  await socket.call(["CLIENT", "ID"]);
+  return socket;
+}
 
 /** Each client counts new keys up to 1, so a write that runs twice shows, too. */
 class Load {
   readonly acknowledged: string[] = [];
   readonly failures: string[] = [];
   readonly #clients: Promise<void>[];
-  #keyCount = 0;
   #isStopped = false;
 
   constructor(nodes: readonly LabNode[]) {
@@ -48,10 +55,10 @@ class Load {
     await Promise.all(this.#clients);
   }
 
-  async #run({ address }: LabNode): Promise<void> {
-    const socket = await RespSocket.open(address, REPLY_MS_MAX);
+  async #run(node: LabNode): Promise<void> {
+    const socket = await connect(node);
     while (!this.#isStopped && !socket.isClosed) {
-      const key = `key:${this.#keyCount++}`;
+      const key = `key:${keyCount++}`;
       const written = await socket.call(["INCR", key]).catch(String);
       if (typeof written === "number") this.acknowledged.push(key);
       const read = await socket.call(["GET", key]).catch(String);
@@ -62,8 +69,8 @@ class Load {
   }
 }
 
-async function countWrong({ address }: LabNode, keys: readonly string[]): Promise<number> {
-  const socket = await RespSocket.open(address, REPLY_MS_MAX);
+async function countWrong(node: LabNode, keys: readonly string[]): Promise<number> {
+  const socket = await connect(node);
   let count = 0;
   for (let at = 0; at < keys.length; at += READ_KEYS) {
     const values = await socket.callAll(keys.slice(at, at + READ_KEYS).map((key) => ["GET", key]));
