@@ -10,6 +10,8 @@ export interface LatencySample extends PacedReport {
   /** CPU time of the server, or of a set's primary, for each paced request. */
   readonly cpuMicros: number;
   readonly otherCores: number;
+  /** After a failover: the same load on the same primary, once it is warm. */
+  readonly later?: LatencySample;
 }
 
 export interface LatencyRow extends LatencySample {
@@ -18,6 +20,7 @@ export interface LatencyRow extends LatencySample {
   readonly readP99ByRound: readonly number[];
 }
 
+const LATER = ", later";
 const SHOWN = [50, 99, 99.9, 100] as const;
 
 export function rowOf(part: string, server: string, rounds: readonly LatencySample[]): LatencyRow {
@@ -102,7 +105,28 @@ export function latencyBudgets(
         }));
     });
   const checks = rows.filter(({ server }) => server === target).flatMap(checksOf);
-  return [...checks, ...scrubBudgets(rows)];
+  return [...checks, ...failoverBudgets(rows, target), ...scrubBudgets(rows)];
+}
+
+/** Returns the row of the rounds, and that of their later samples if they have any. */
+export function rowsOf(
+  part: string,
+  server: string,
+  rounds: readonly LatencySample[],
+): LatencyRow[] {
+  const row = rowOf(part, server, rounds);
+  const later = rounds.flatMap((round) => round.later ?? []);
+  return later.length === 0 ? [row] : [row, rowOf(part, server + LATER, later)];
+}
+
+function failoverBudgets(rows: readonly LatencyRow[], target: string): BudgetCheck[] {
+  const [first, later] = [target, target + LATER].map((name) =>
+    rows.find(({ part, server }) => part === "failover" && server === name),
+  );
+  if (first === undefined || later === undefined) return [];
+  const ratio = median(first.readP99ByRound.map((ms, round) => ms / later.readP99ByRound[round]!));
+  const check = atMost("failover: p99 of reads against later", ratio, 1.5);
+  return [{ ...check, unit: "x", isDisturbed: isDisturbed(first) || isDisturbed(later) }];
 }
 
 function scrubBudgets(rows: readonly LatencyRow[]): BudgetCheck[] {

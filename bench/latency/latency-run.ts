@@ -11,7 +11,7 @@ import type {
 } from "../harness.ts";
 import { othersCpuSeconds } from "../process-stats.ts";
 import type { PacedGenerator } from "./generator.ts";
-import { type LatencyRow, type LatencySample, printRows, rowOf } from "./latency-report.ts";
+import { type LatencyRow, type LatencySample, printRows, rowsOf } from "./latency-report.ts";
 
 export interface LatencyOptions extends ContenderOptions {
   readonly rate: number;
@@ -78,7 +78,7 @@ export async function alternate<Contender extends { readonly name: string }>(
       }
     }
   }
-  const rows = [...samples].map(([{ name }, own]) => rowOf(part, name, own));
+  const rows = [...samples].flatMap(([{ name }, own]) => rowsOf(part, name, own));
   run.rows.push(...rows);
   run.progress.done();
   printRows(part, rows);

@@ -63,7 +63,8 @@ const SIZES = {
 const SIZE_HELP: Record<keyof typeof FULL, string> = {
   rounds: "alternating rounds; medians are reported",
   seconds: "length of a steady round",
-  warmSeconds: "unmeasured load before a server's first steady round",
+  warmSeconds:
+    "unmeasured load before a server's first steady round, and around a failover's round",
   coldSeconds: "length of a round after a restart or a failover",
   rate: "mixed commands a second",
   users: "size of the data: each user has a string, a hash and a rank",
@@ -88,7 +89,7 @@ Parts with the mixed load (70 % reads; strings, hashes, a list, a sorted set, a 
     always     the same with appendfsync always
     set        the primary of a plain set with appendfsync always; a peer does not wait for its two replicas
   restart      from the first PONG after SIGTERM and a new start, with appendfsync everysec
-  failover     from the first write of a new primary after kill -9; dkv only
+  failover     from the first write of a new primary after kill -9, and again later; dkv only
 
 Parts with ${GETS_PER_SECOND} GETs a second, for as long as other work takes:
   load         --load-keys new keys at full speed, with the default maxmemory

@@ -7,6 +7,8 @@ import { alternate, discard, type LatencyRun, sample } from "./latency-run.ts";
 import { fillUsers } from "./requests.ts";
 
 export const SETTLE_MS_MAX = 10_000;
+/** A replica that has started warms up for so long at most. */
+const WARM_UP_MS_MAX = 30_000;
 /** Time for the timers that became due during a pause. */
 const RESUME_MS = 100;
 
@@ -15,11 +17,13 @@ function prepare({ generator, options }: LatencyRun, seconds: number, seed: numb
   return generator.prepare({ kind: "mixed", rate, users, connections, seconds, seed });
 }
 
+async function warm(run: LatencyRun, server: ServerProcess): Promise<void> {
+  await prepare(run, run.options.warmSeconds, -1);
+  await run.generator.run(server.port);
+}
+
 export async function steadyRound(run: LatencyRun, server: ServerProcess, round: number) {
-  if (round === 0) {
-    await prepare(run, run.options.warmSeconds, -1);
-    await run.generator.run(server.port);
-  }
+  if (round === 0) await warm(run, server);
   await prepare(run, run.options.seconds, round);
   return await sample(run, server);
 }
@@ -94,10 +98,16 @@ export async function servingPrimary(group: Group): Promise<ServerProcess> {
 async function failoverRound(run: LatencyRun, group: Group, round: number) {
   for (const node of group.processes) if (!node.isRunning) await node.launch();
   await group.untilComplete();
-  await Promise.all(group.processes.map((node) => node.settle(SETTLE_MS_MAX)));
-  await prepare(run, run.options.coldSeconds, run.options.rounds + round);
+  await warm(run, await group.writer());
+  await Promise.all(group.processes.map((node) => node.settle(WARM_UP_MS_MAX)));
+  const { coldSeconds, rounds } = run.options;
+  await prepare(run, coldSeconds, rounds + round);
   await (await group.writer()).kill();
-  return await sample(run, await servingPrimary(group));
+  const primary = await servingPrimary(group);
+  const first = await sample(run, primary);
+  await warm(run, primary);
+  await prepare(run, coldSeconds, 2 * rounds + round);
+  return { ...first, later: await sample(run, primary) };
 }
 
 /** Sets idle outside their rounds: a pause would cause a failover. */

@@ -3,6 +3,7 @@ import { afterAll, expect, test } from "bun:test";
 import { Redis } from "ioredis";
 import { PacedGenerator } from "../../bench/latency/generator.ts";
 import { GrowingData } from "../../bench/latency/growing-data.ts";
+import { latencyBudgets, rowsOf } from "../../bench/latency/latency-report.ts";
 import { summarizeWaits } from "../../bench/latency/waits.ts";
 import { ManagedDkv } from "../support/managed-dkv.ts";
 
@@ -78,3 +79,15 @@ test("the read-back counts each acknowledged write that is missing or changed, a
     await server.dispose();
   }
 }, 60_000);
+
+test("the budget of a failover compares each round with its own later sample", () => {
+  const sampleOf = (ms: number) => {
+    const reads = summarizeWaits(Float32Array.of(ms));
+    const counts = { requests: 1, seconds: 1, cpuMicros: 1, otherCores: 0 };
+    return { ...counts, reads, writes: reads, lateness: reads };
+  };
+  const roundOf = (ms: number, laterMs: number) => ({ ...sampleOf(ms), later: sampleOf(laterMs) });
+  const rows = rowsOf("failover", "dkv", [roundOf(4, 2), roundOf(8, 8), roundOf(9, 3)]);
+  const check = latencyBudgets(rows, "dkv", []).find(({ what }) => what.endsWith("against later"));
+  expect(check?.measured).toBe(2);
+});
