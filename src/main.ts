@@ -91,8 +91,10 @@ async function startNode(config: Config, parts: NodeParts): Promise<RunningNode>
   const coordinator = openCoordinator(config, { clock, logger: log, random: Math.random });
   const node = await ClusterServer.start(parts, settings, coordinator, coordinator.ensemble);
   const { server } = node;
-  warmUp.whileReplica(() =>
-    node.member?.role === "replica" && !server.isStopping ? server.context.store : undefined,
+  warmUp.whileReplica(
+    () =>
+      node.member?.role === "replica" && !server.isStopping ? server.context.store : undefined,
+    () => node.topology.mode,
   );
   return node;
 }

@@ -103,7 +103,8 @@ export class ClusterServer implements RunningNode {
   #node!: ClusterNode;
   #server!: Server;
   #endSigns: (() => void) | undefined = undefined;
-  #keeper!: MemoryKeeper;
+  /** Undefined for a scratch node. */
+  #keeper: MemoryKeeper | undefined = undefined;
   #transport!: WatchedTransport;
   #sockets!: SocketTransport;
   #outageLog: Timer | undefined = undefined;
@@ -175,7 +176,7 @@ export class ClusterServer implements RunningNode {
   /** Hands over the writer role if this node has it, answers the commands that are running, and stops. */
   async stop(): Promise<void> {
     this.#sentinel?.stop();
-    this.#keeper.stop();
+    this.#keeper?.stop();
     this.#endSigns?.();
     this.#outageLog?.cancel();
     this.#changeLooks?.cancel();
@@ -308,13 +309,16 @@ export class ClusterServer implements RunningNode {
     for (const name of ["replica-priority", "cluster-replica-no-failover"] as const)
       config.onChange(name, () => this.#node.candidacy.configure(preferenceOf(config)));
     config.onChange("cluster-spread-primaries", () => this.#node.spreader.look());
-    this.#keeper = new MemoryKeeper(this.#parts, this.#node.store);
     let renewedMs = 0;
     const showLife = (willPause = false): void => {
       if (this.#node.member?.role === "writer") this.#peers.repeatHeartbeats(willPause, renewedMs);
       this.#transport.keepAlive(renewedMs);
     };
-    this.#keeper.onBusy = showLife;
+    if (this.#parts.scratchNetwork === undefined) {
+      this.#keeper = new MemoryKeeper(this.#parts, this.#node.store);
+      this.#keeper.onBusy = showLife;
+      this.#keeper.onTimer = (lateMs) => this.#server?.stalls.sample(lateMs);
+    }
     const loadedMs = config.get("cluster-writer-timeout") * LOADED_DISK_SHARE;
     this.#peers.mayPause = () => this.#node.store.housekeeping.health.recentSyncWaitMs >= loadedMs;
     this.#endSigns = giveSignsOfLife(clock, {
@@ -423,7 +427,6 @@ export class ClusterServer implements RunningNode {
       store: this.#node.store,
       cluster: node,
     });
-    this.#keeper.onTimer = (lateMs) => this.#server.stalls.sample(lateMs);
     watchBackup(this.#archiver, this.#server.context);
     const { trials } = this.#server.context;
     trials.add("links", () => this.#givingWay.links.tryAll());
@@ -436,6 +439,7 @@ export class ClusterServer implements RunningNode {
     this.#users = this.#nodeUsers(coordinator);
     await this.#users.start(this.#server.context.users, this.#node.orphan.lost);
     this.#forwarding.serve(() => this.#server.peerLink());
+    if (this.#parts.scratchNetwork !== undefined) return;
     if (this.topology.isPlain && !this.topology.isLost) await this.#server.joined();
     this.#server.listen();
     Replicaof.attach(this.#server, this.#parts);
@@ -547,6 +551,7 @@ export class ClusterServer implements RunningNode {
       allowsNoSecret: true,
       address,
       otherHosts,
+      network: this.#parts.scratchNetwork,
       tls: peerTls && { ...peerTls, credentials: tls! },
       clock,
       logger,
@@ -574,7 +579,7 @@ export class ClusterServer implements RunningNode {
   #adoptStore(): void {
     this.#isChangingStore = false;
     const { store } = this.#node;
-    this.#keeper.adopt(store);
+    this.#keeper?.adopt(store);
     this.#server.resume(store);
   }
 

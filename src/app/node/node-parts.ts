@@ -11,6 +11,7 @@ import type { TlsCredentials } from "../../base/net/tls-credentials.ts";
 import type { Host } from "../../base/process/host.ts";
 import type { SocketRing } from "../../base/ring/socket-ring.ts";
 import type { StoreLogOptions } from "../../cluster/member/store-log.ts";
+import type { PeerNetwork } from "../../cluster/transport/socket-transport.ts";
 import type { Config } from "../../config/config.ts";
 import type { StorageExecutor } from "../../lsm/worker/storage-executor.ts";
 import { DumpFile } from "../../migration/export/dump-file.ts";
@@ -48,6 +49,8 @@ export interface NodeParts {
   readonly clock: Clock;
   /** Serves the clients' sockets; `clock` is then the ring's. Undefined: the runtime serves them. */
   readonly ring?: SocketRing | undefined;
+  /** Set for a scratch node of a warm-up. It opens no port, and leaves the process's memory to the real node. */
+  readonly scratchNetwork?: PeerNetwork;
   /** Undefined: nothing uses TLS. */
   readonly tls?: TlsCredentials | undefined;
   readonly fileSystem: FileSystem;

@@ -10,14 +10,14 @@ const FILL = [
   "ZADD ranking % player:#",
 ];
 
-/** A weight, and commands that are sent together. */
+/** A weight, and commands that are sent together. The keys of a command are of one slot. */
 const MIX: readonly (readonly [number, ...string[]])[] = [
   [10, "GET session:#"],
   [2, "GET key:#"],
   [3, "SET session:# TEXT EX 3600"],
   [3, "SET key:# WORD"],
   [1, "SET lock:# WORD NX PX 30000", "DEL lock:#"],
-  [1, "MGET session:# key:# key:%"],
+  [1, "MGET key:# key:# key:#"],
   [1, "EXISTS key:#", "EXPIRE key:# 3600", "TTL session:#"],
   [2, "INCR hits:#"],
   [4, "HGETALL user:#"],
@@ -34,6 +34,16 @@ const MIX: readonly (readonly [number, ...string[]])[] = [
   [1, "MULTI", "INCR rate:#", "EXPIRE rate:# 60", "EXEC"],
 ];
 
+const SCRIPT =
+  "local n = redis.call('INCRBY', KEYS[1], ARGV[1]) redis.call('PEXPIRE', KEYS[1], 60000) return {n, redis.call('GET', KEYS[1])}";
+const SCRIPT_SHA = Bun.SHA1.hash(SCRIPT, "hex");
+
+/** Further rows for a replica, whose warm-up delays no start. */
+const REPLICA_MIX: typeof MIX = [
+  [1, "EVAL SCRIPT 1 limit:# 1", `EVALSHA ${SCRIPT_SHA} 1 limit:# %`],
+  [1, "WATCH key:#", "GET key:#", "MULTI", "SET key:# WORD", "EXEC"],
+];
+
 const WORD_BYTES_MAX = 32;
 const TEXT_BYTES_MAX = 600;
 const NUMBER_MAX = 10_000;
@@ -43,10 +53,14 @@ const split = (commands: readonly string[]) => commands.map((command) => command
 /** Makes the same requests in every process. */
 export class CommonCommands {
   readonly #fill = split(FILL);
-  readonly #mix = MIX.flatMap(([weight, ...commands]) =>
-    Array.from({ length: weight }, () => split(commands)),
-  );
+  readonly #mix: string[][][];
   #state = 1;
+
+  constructor(isForReplica: boolean) {
+    this.#mix = [...MIX, ...(isForReplica ? REPLICA_MIX : [])].flatMap(([weight, ...commands]) =>
+      Array.from({ length: weight }, () => split(commands)),
+    );
+  }
 
   /** Returns the requests that create the keys with this number. */
   fill(key: number): string[] {
@@ -64,6 +78,7 @@ export class CommonCommands {
   }
 
   #expand(word: string, key: number): string {
+    if (word === "SCRIPT") return SCRIPT;
     if (word === "WORD") return "w".repeat(1 + this.#below(WORD_BYTES_MAX));
     if (word === "TEXT") return "t".repeat(1 + this.#below(TEXT_BYTES_MAX));
     if (word.endsWith("#")) return word.slice(0, -1) + key;

@@ -1,28 +1,40 @@
 /**
- * A server with a store in memory, and clients for it. It shares only the clock and the ring with the node.
+ * A server with a store in memory. It shares only the clock and the ring with the node.
  *
  * Compiled code is specific to the classes that it has seen. So this server has real sockets and files: socket pairs, which
  * no other process can reach, and anonymous files.
  */
-import { FFIType } from "bun:ffi";
-import type { Socket, SocketHandler } from "bun";
-import { loadFunctions } from "../../base/c-library.ts";
 import { AnonymousFiles } from "../../base/disk/anonymous-files.ts";
 import { createLogger } from "../../base/logger.ts";
 import { MemoryAccount } from "../../base/memory/memory-account.ts";
 import { Config } from "../../config/config.ts";
 import { TurnExecutor } from "../../lsm/worker/turn-executor.ts";
-import { ReplyScanner } from "../../resp/reply-splitter.ts";
 import { Server } from "../../server/server.ts";
 import { openStore } from "../../store/open-store.ts";
 import type { Store } from "../../store/store.ts";
 import { divideMemory } from "../node/memory-plan.ts";
 import { type NodeParts, serverOptions, storeOptions } from "../node/node-parts.ts";
+import type { SocketPairs } from "./socket-pairs.ts";
 
 export type SharedParts = Pick<
   NodeParts,
   "clock" | "config" | "host" | "processMemory" | "random" | "ring"
 >;
+
+export interface ScratchOptions {
+  readonly shared: SharedParts;
+  readonly pairs: SocketPairs;
+  onFatal(error: Error): void;
+}
+
+/** The servers of a rehearsal. Each of its runs has another writer. */
+export interface ScratchStages {
+  /** The writer, and then a replica if there are any. Empty until they serve. */
+  readonly servers: readonly Server[];
+  /** Begins the next stage. The caller calls close(), also if this fails. */
+  advance(): Promise<void>;
+  close(): Promise<void>;
+}
 
 const KIB = 1024;
 /** Small enough that tables are written, and that their blocks do not all stay cached. */
@@ -30,26 +42,24 @@ const SEGMENT_BYTES = 512 * KIB;
 const SEGMENT_COUNT = 4;
 const CACHE_BYTES = 256 * KIB;
 const STORE_RANDOM_BYTES = 24;
-const AF_UNIX = 1;
-/** SOCK_STREAM, SOCK_NONBLOCK and SOCK_CLOEXEC. */
-const SOCKET_TYPE = 0x80801;
 /** The directives that choose between paths of the common commands. */
 const COPIED = [
   "appendfsync",
   "cluster-slot-hash",
   "engine-compression",
   "maxmemory-policy",
+  "read-mode",
 ] as const;
 
-function scratchParts(
-  shared: SharedParts,
+export function scratchParts(
+  { shared, pairs, onFatal }: ScratchOptions,
   fileSystem: AnonymousFiles,
-  onFatal: (error: Error) => void,
+  flags: readonly string[] = [],
 ): NodeParts {
   const { clock, host, processMemory, random, ring } = shared;
   const argv = COPIED.flatMap((name) => [`--${name}`, shared.config.get(name)]);
   const config = Config.load({
-    argv: [...argv, "--maxmemory", `${shared.config.memoryBytes}`],
+    argv: [...argv, "--maxmemory", `${shared.config.memoryBytes}`, ...flags],
     environment: {},
   });
   const plan = divideMemory(config);
@@ -58,6 +68,7 @@ function scratchParts(
     logger: createLogger({ level: "nothing", file: "" }),
     clock,
     ring,
+    scratchNetwork: pairs,
     fileSystem,
     directory: "/scratch",
     executor: new TurnExecutor(fileSystem, clock),
@@ -76,95 +87,40 @@ function scratchParts(
   };
 }
 
-/** The runtime's types lack this form of connect(). */
-function socketOf<Data>(fd: number, socket: SocketHandler<Data>): Promise<Socket> {
-  return Bun.connect({ fd, socket } as unknown as Bun.UnixSocketOptions);
-}
-
-export class ScratchServer {
-  readonly #files = new AnonymousFiles();
-  readonly #parts: NodeParts;
-  readonly #sockets: Socket[] = [];
+export class ScratchServer implements ScratchStages {
+  readonly #options: ScratchOptions;
+  #files: AnonymousFiles | undefined = undefined;
   #store: Store | undefined = undefined;
-  #server: Server | undefined = undefined;
-  #awaitedCount = 0;
-  #onAnswered: (() => void) | undefined = undefined;
-  #failure: Error | undefined = undefined;
+  readonly servers: Server[] = [];
 
-  constructor(shared: SharedParts) {
-    this.#parts = scratchParts(shared, this.#files, (error) => this.#fail(error));
+  constructor(options: ScratchOptions) {
+    this.#options = options;
   }
 
-  /** The caller calls close(), also if this fails. */
-  async open(connectionCount: number): Promise<void> {
-    const parts = this.#parts;
+  async advance(): Promise<void> {
+    await this.close();
+    this.#files = new AnonymousFiles();
+    const parts = scratchParts(this.#options, this.#files);
     const { store } = await openStore({
       ...storeOptions(parts),
       random: parts.random(STORE_RANDOM_BYTES),
       backup: undefined,
-      onCommitted: () => this.#server?.onCommitted(),
+      onCommitted: () => this.servers[0]?.onCommitted(),
     });
     this.#store = store;
-    this.#server = new Server({
-      ...serverOptions(parts),
-      store,
-      onInput: () => undefined,
-    });
-    await this.#connect(this.#server.socketHandler(), connectionCount);
-  }
-
-  /** Sends each list of requests on a connection of its own, and waits for all replies. Rejects if one is an error. */
-  async exchange(pipelines: readonly (readonly string[])[]): Promise<void> {
-    if (this.#failure !== undefined) throw this.#failure;
-    await new Promise<void>((resolve) => {
-      this.#onAnswered = resolve;
-      for (const [index, requests] of pipelines.entries()) {
-        const text = requests.join("");
-        this.#awaitedCount += requests.length;
-        if (this.#sockets[index]!.write(text) < text.length)
-          this.#fail(new Error("a socket has no room for a request"));
-      }
-    });
-    if (this.#failure !== undefined) throw this.#failure;
-    if (this.#server!.context.statistics.errorReplies > 0) throw new Error("a command has failed");
+    this.servers.push(new Server({ ...serverOptions(parts), store, onInput: () => undefined }));
   }
 
   async close(): Promise<void> {
-    for (const socket of this.#sockets) socket.terminate();
+    const [server] = this.servers;
     try {
-      this.#server?.killSessions();
-      await this.#server?.stop();
+      server?.killSessions();
+      await server?.stop();
       await this.#store?.close();
     } finally {
-      this.#files.removeAll();
+      this.servers.pop();
+      this.#store = undefined;
+      this.#files?.removeAll();
     }
-  }
-
-  async #connect<Data>(handler: SocketHandler<Data>, count: number): Promise<void> {
-    const { i32, ptr } = FFIType;
-    const calls = loadFunctions({ socketpair: { args: [i32, i32, i32, ptr], returns: i32 } });
-    const ends = new Int32Array(2);
-    while (this.#sockets.length < count) {
-      if (calls.socketpair(AF_UNIX, SOCKET_TYPE, 0, ends) !== 0)
-        throw new Error("cannot create a pair of sockets");
-      const scanner = new ReplyScanner();
-      const client = await socketOf(ends[0]!, {
-        data: (_, chunk) => this.#countReplies(scanner, chunk),
-        close: () => this.#fail(new Error("a connection has ended")),
-      });
-      this.#sockets.push(client);
-      await socketOf(ends[1]!, handler);
-    }
-  }
-
-  #countReplies(scanner: ReplyScanner, chunk: Buffer): void {
-    const end = chunk.length;
-    for (let at = scanner.scan(chunk, 0, end); at >= 0; at = scanner.scan(chunk, at, end))
-      if (--this.#awaitedCount === 0) this.#onAnswered?.();
-  }
-
-  #fail(error: Error): void {
-    this.#failure ??= error;
-    this.#onAnswered?.();
   }
 }

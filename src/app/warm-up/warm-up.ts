@@ -4,6 +4,7 @@
  */
 import { sleep, type Timer } from "../../base/clock.ts";
 import type { Logger } from "../../base/logger.ts";
+import type { ClusterMode } from "../../cluster/current-topology.ts";
 import { LOADED_BYTES_MIN } from "../../config/memory-limit.ts";
 import type { Store } from "../../store/store.ts";
 import type { SharedParts } from "./scratch-server.ts";
@@ -14,6 +15,9 @@ export const DATA_BYTES_MIN = 32 * MIB;
 /** The room below maxmemory that a warm-up needs to begin, and the room at which it ends. */
 const BEGIN_ROOM_BYTES = 64 * MIB;
 const END_ROOM_BYTES = 44 * MIB;
+/** A scratch set takes 100 MiB and 130 descriptors. A replica with less to spare runs a single scratch server. */
+const SET_ROOM_BYTES = END_ROOM_BYTES + 100 * MIB;
+const SET_OPEN_FILES_MIN = 4096;
 const LOOK_MS = 1000;
 /** The rest after each round, in which the compilers have the core. */
 const REST_MS = 1;
@@ -24,8 +28,12 @@ type MeasuredStore = Pick<Store, "statistics">;
 type Limit = "time" | "memory" | "role";
 
 /** Loaded only here: an empty server starts sooner. */
-async function rehearseLazily(parts: SharedParts, mayContinue: () => Promise<boolean>) {
-  return (await import("./rehearsal.ts")).rehearse(parts, mayContinue);
+async function rehearseLazily(
+  parts: SharedParts,
+  mayContinue: () => Promise<boolean>,
+  mode?: ClusterMode,
+) {
+  return (await import("./rehearsal.ts")).rehearse(parts, mayContinue, mode);
 }
 
 export class WarmUp {
@@ -45,12 +53,18 @@ export class WarmUp {
   }
 
   /** Warms up once, beside replication. `replicaStore` returns undefined while the node is no replica. */
-  whileReplica(replicaStore: () => MeasuredStore | undefined): void {
+  whileReplica(replicaStore: () => MeasuredStore | undefined, mode: () => ClusterMode): void {
     const timer: Timer = this.#parts.clock.every(LOOK_MS, () => {
       const store = replicaStore();
       if (store === undefined || !this.#isDue(store)) return;
       timer.cancel();
-      void this.#run(REPLICA_SLOWNESS, () => replicaStore() !== undefined);
+      const hasRoom =
+        this.#roomBytes >= SET_ROOM_BYTES && this.#parts.host.openFilesMax >= SET_OPEN_FILES_MIN;
+      void this.#run(
+        REPLICA_SLOWNESS,
+        () => replicaStore() !== undefined,
+        hasRoom ? mode() : undefined,
+      );
     });
   }
 
@@ -68,19 +82,23 @@ export class WarmUp {
   }
 
   /** Never rejects: a node can serve without a warm-up. */
-  async #run(slowness: number, hasRole: () => boolean): Promise<void> {
+  async #run(slowness: number, hasRole: () => boolean, mode?: ClusterMode): Promise<void> {
     const { clock, config } = this.#parts;
     const startMs = clock.monotonicMs();
     const endMs = startMs + slowness * config.get("engine-warm-up-ms");
     let endedBy: Limit | undefined;
     try {
-      const commands = await this.#rehearse(this.#parts, async () => {
-        await sleep(clock, slowness * REST_MS);
-        if (!hasRole()) endedBy = "role";
-        else if (this.#roomBytes < END_ROOM_BYTES) endedBy = "memory";
-        else if (clock.monotonicMs() >= endMs) endedBy = "time";
-        return endedBy === undefined;
-      });
+      const commands = await this.#rehearse(
+        this.#parts,
+        async () => {
+          await sleep(clock, slowness * REST_MS);
+          if (!hasRole()) endedBy = "role";
+          else if (this.#roomBytes < END_ROOM_BYTES) endedBy = "memory";
+          else if (clock.monotonicMs() >= endMs) endedBy = "time";
+          return endedBy === undefined;
+        },
+        mode,
+      );
       const ms = Math.round(clock.monotonicMs() - startMs);
       this.#log.info({ commands, ms, endedBy }, "warmed up");
     } catch (error) {

@@ -56,6 +56,14 @@ export interface TransportRandom {
   fraction(): number;
 }
 
+/** Makes the sockets of links. */
+export interface PeerNetwork {
+  listen<Data>(options: Bun.TCPSocketListenOptions<Data>): PeerListener;
+  readonly connect: typeof connectHost;
+}
+
+const TCP: PeerNetwork = { listen: (options) => Bun.listen(options), connect: connectHost };
+
 export interface SocketTransportOptions {
   readonly identity: LinkIdentity;
   /** Empty is refused unless `allowsNoSecret`, without TLS: then whoever reaches the port is a member. */
@@ -69,6 +77,8 @@ export interface SocketTransportOptions {
   readonly otherHosts?: readonly string[];
   /** Undefined: all links are in clear. */
   readonly tls?: PeerTls | undefined;
+  /** By default TCP. */
+  readonly network?: PeerNetwork | undefined;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly random: TransportRandom;
@@ -84,12 +94,13 @@ const TICKS_PER_PING = 4;
 const LATE_TICKS = 4;
 
 type PeerSocket = Socket<PeerConnection | undefined>;
-type PeerListener = TCPSocketListener<PeerConnection | undefined>;
+type PeerListener = Pick<TCPSocketListener, "port" | "stop">;
 
 export class SocketTransport implements Transport, ConnectionHost, DialerHost {
   readonly clock: Clock;
   readonly limits: TransportLimits;
   readonly #options: SocketTransportOptions;
+  readonly #network: PeerNetwork;
   readonly #log: LimitedLog;
   readonly #handlers = new Map<Purpose, LinkHandlers>();
   readonly #dialers = new Map<string, PeerDialer>();
@@ -112,6 +123,7 @@ export class SocketTransport implements Transport, ConnectionHost, DialerHost {
       throw new StartupError("a cluster needs a secret that its nodes share");
     this.#options = options;
     this.clock = options.clock;
+    this.#network = options.network ?? TCP;
     this.limits = { ...TRANSPORT_LIMITS, ...options.limits };
     this.#log = new LimitedLog(options.logger, options.clock);
   }
@@ -146,7 +158,7 @@ export class SocketTransport implements Transport, ConnectionHost, DialerHost {
     // Or the socket of `::` would take IPv4's port as well, which has one of its own.
     const place = { hostname: host, port, ipv6Only: host.includes(":") };
     try {
-      return Bun.listen<PeerConnection | undefined>({
+      return this.#network.listen<PeerConnection | undefined>({
         ...((open ?? place) as typeof place),
         data: undefined,
         ...(isTls && { tls: tls.credentials.forListening("yes") }),
@@ -355,13 +367,15 @@ export class SocketTransport implements Transport, ConnectionHost, DialerHost {
       slot.take(connection);
       this.#adopt(socket, connection);
     };
-    connectHost<PeerConnection | undefined>(this.clock, {
-      host,
-      port,
-      tls: isTls ? this.#options.tls!.credentials.forDialling(tlsName) : undefined,
-      data: undefined,
-      socket: this.#socketHandlers(onOpen, isTls),
-    }).catch((error: Error) => fail(error.message));
+    this.#network
+      .connect<PeerConnection | undefined>(this.clock, {
+        host,
+        port,
+        tls: isTls ? this.#options.tls!.credentials.forDialling(tlsName) : undefined,
+        data: undefined,
+        socket: this.#socketHandlers(onOpen, isTls),
+      })
+      .catch((error: Error) => fail(error.message));
   }
 
   onFailed(dialer: PeerDialer, failure: string): void {

@@ -76,15 +76,18 @@ test(
   async () => {
     const cluster = await PlainCluster.start([
       "--engine-warm-up-ms",
-      "100",
+      "60000",
       "--maxmemory",
-      "512mb",
+      "1gb",
     ]);
     ended.push(() => cluster.stop());
     const { writer, replica } = cluster;
+    // One warm-up shows as much as two.
+    await cluster.nodes.find((node) => node !== writer && node !== replica)!.kill();
     await writer.pipeline(FILL);
     await replica.untilLogged(/warm(ed)? up/);
-    expect(reportIn(replica.output).commands).toBeGreaterThan(0);
+    // A single scratch server runs fewer.
+    expect(reportIn(replica.output).commands).toBeGreaterThan(22_000);
     expect(writer.output).not.toContain("warmed up");
     expect(Number(await replica.ask("DBSIZE"))).toBe(KEY_COUNT);
   },

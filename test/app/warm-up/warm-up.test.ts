@@ -23,8 +23,11 @@ function setUp(limitMs = 50) {
   const node = { residentBytes: 100 * MIB, rounds: 0, isBroken: false, lines: [] as LogFields[] };
   const note = (fields: LogFields) => void node.lines.push(fields);
   const log: Logger = { child: () => log, debug: note, info: note, warn: note, error: note };
-  const parts = { clock, config, processMemory: { residentBytes: () => node.residentBytes } };
-  const warmUp = new WarmUp(parts as unknown as SharedParts, log, async (_, mayContinue) => {
+  const host = { openFilesMax: 65_536 };
+  const modes: unknown[] = [];
+  const parts = { clock, config, host, processMemory: { residentBytes: () => node.residentBytes } };
+  const warmUp = new WarmUp(parts as unknown as SharedParts, log, async (_, mayContinue, mode) => {
+    modes.push(mode);
     if (node.isBroken) throw new Error("no descriptor");
     do node.rounds++;
     while (await mayContinue());
@@ -36,7 +39,7 @@ function setUp(limitMs = 50) {
       await new Promise(setImmediate);
     }
   };
-  return { warmUp, node, pass };
+  return { warmUp, node, pass, host, modes };
 }
 
 test.each([
@@ -97,7 +100,10 @@ test("a store does not take the seconds of a warm-up for a rest", async () => {
 test("a replica warms up once, when it has data, and runs no round after it has lost that role", async () => {
   const { warmUp, node, pass } = setUp();
   let store: Store | undefined = storeOf(0);
-  warmUp.whileReplica(() => store);
+  warmUp.whileReplica(
+    () => store,
+    () => "plain",
+  );
   await pass(1000);
   expect(node.rounds).toBe(0);
   store = storeOf(DATA_BYTES_MIN);
@@ -109,3 +115,22 @@ test("a replica warms up once, when it has data, and runs no round after it has 
   await pass(2000);
   expect(node.lines).toEqual([{ commands: 3, ms: 30, endedBy: "role" }]);
 });
+
+test.each([
+  [40, 65_536, "plain"],
+  [100, 65_536, undefined],
+  [40, 1024, undefined],
+])(
+  "a replica with %d of 192 MiB in use and %d descriptors rehearses the mode %p",
+  async (mib, files, mode) => {
+    const { warmUp, node, pass, host, modes } = setUp();
+    node.residentBytes = mib * MIB;
+    host.openFilesMax = files;
+    warmUp.whileReplica(
+      () => storeOf(DATA_BYTES_MIN),
+      () => "plain",
+    );
+    await pass(1000);
+    expect(modes).toEqual([mode]);
+  },
+);
