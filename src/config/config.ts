@@ -315,9 +315,14 @@ export class Config {
     return this.#changed.size > 0;
   }
 
-  /** Whether replies are those of Redis 7.4, where they differ from those of 7.0. */
+  /** Whether replies are those of Redis 7.4 or later, where they differ from those of 7.0. */
   get isRedis74(): boolean {
-    return this.get("redis-compatibility") === "7.4";
+    return this.get("redis-compatibility") !== "7.0";
+  }
+
+  /** Whether replies are those of Redis 8.6, where they differ from those of 7.4. */
+  get isRedis8(): boolean {
+    return this.get("redis-compatibility") === "8";
   }
 
   /** What CONFIG GET prints for a name, an alias included; undefined for a name that is none. Secrets are masked. */

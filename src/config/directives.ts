@@ -283,9 +283,9 @@ const MEMORY = {
 };
 
 const CLIENTS = {
-  "redis-compatibility": settable("clients", choice("7.0", "7.4"), {
+  "redis-compatibility": settable("clients", choice("7.0", "7.4", "8"), {
     default: "7.0",
-    help: "The release of Redis that this node reports, and whose replies it gives where the two differ. All commands and options work with both. Give all nodes of a cluster the same.",
+    help: "The release of Redis that this node reports, and whose replies it gives where they differ. All commands and options work with each. Give all nodes of a cluster the same.",
   }),
   "locale-collate": settable("clients", localeName(), {
     default: "",

@@ -105,7 +105,7 @@ export class LuaEngine {
     const lua: LuaState = new LuaState(instantiateLua(imports, memoryBytes));
     this.#lua = lua;
     this.#main = lua.thread;
-    this.#redis = new RedisLibrary(lua, isRedis74);
+    this.#redis = new RedisLibrary(lua, release);
     this.#results = new ResultWriter(lua, isRedis74);
     const os = { clock: () => lua.pushNumber(clock.monotonicMs() / 1000) };
     this.#globals = new LuaGlobals(lua, {

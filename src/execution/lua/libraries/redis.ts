@@ -3,7 +3,7 @@
  *
  * Hot: #call. The arguments of the command stay where Lua has them.
  */
-import { redisVersion } from "../../../base/redis-version.ts";
+import { type RedisRelease, redisVersion } from "../../../base/redis-version.ts";
 import { Request } from "../../../resp/request.ts";
 import { LuaType, VALUE_BYTES } from "../lua-layout.ts";
 import { HostResult } from "../lua-module.ts";
@@ -91,12 +91,12 @@ export class RedisLibrary {
   readonly inFunctions: LuaLibrary;
   readonly inScripts: LuaLibrary;
 
-  constructor(lua: LuaState, isRedis74: boolean) {
+  constructor(lua: LuaState, release: RedisRelease) {
     this.#lua = lua;
     this.#reader = new ReplyReader(lua);
     this.#request.bytes = lua.bytes;
-    this.#isRedis74 = isRedis74;
-    const version = redisVersion({ isRedis74 });
+    this.#isRedis74 = release.isRedis74;
+    const version = redisVersion(release);
     this.whileLoading = {
       log: () => this.#log(),
       LOG_DEBUG: 0,
