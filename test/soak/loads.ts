@@ -1,6 +1,6 @@
 /**
  * The loads of the soak. Each keeps its data at one size, and reads back what was acknowledged.
- * An error reply leaves the outcome of a write open. A write may be sent twice.
+ * An error reply leaves the outcome of a write open. A write may be sent twice, unless it goes through a gateway.
  */
 import { randomBytes } from "node:crypto";
 import type { Redis } from "ioredis";
@@ -102,6 +102,20 @@ export function ledger(client: Redis) {
       const bits = (await server.getBuffer("ledger")) ?? [];
       return acknowledged.filter((turn) => ((bits[turn >> 3] ?? 0) & (0x80 >> (turn & 7))) === 0)
         .length;
+    },
+  };
+}
+
+/** For a gateway: each increment counts once, and gets its own reply. */
+export function counter(client: Redis): Load {
+  let count = 0;
+  return {
+    name: "counter",
+    perSecond: 50,
+    async operate() {
+      const [reply, expected] = [await client.incr("counter"), count + 1];
+      count = reply;
+      if (reply !== expected) throw new Loss(`counter: ${reply} in place of ${expected}`);
     },
   };
 }

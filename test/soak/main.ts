@@ -1,9 +1,10 @@
 /**
- * Three real nodes with a backup under steady loads, through twelve periods with a fault in each.
+ * Three real nodes with a backup under steady loads, through twelve periods with a fault in each. The loads go through a
+ * gateway, but for the stream, whose own node fails.
  *
  *     bun test/soak/main.ts [minutes]       120 by default. The data needs ten minutes to reach its size
  *
- * The exit status is 1 if a write is lost, a node ends by itself, or a level grows from the third quarter to the fourth.
+ * The exit status is 1 if a write is lost or counted twice, a node ends by itself, or a level grows from the third quarter to the fourth.
  */
 import { mkdtempSync, readdirSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -15,12 +16,18 @@ import { installLibraries } from "../../bench/programs/libraries.ts";
 import { ClusterProcess, DkvCluster, until } from "../support/dkv-cluster.ts";
 import { runTool } from "../support/tool.ts";
 import { FAULTS, makePrimary, recover } from "./faults.ts";
-import { cappedStream, jobs, type Load, Loss, ledger, search, sessions } from "./loads.ts";
+import { cappedStream, counter, jobs, type Load, Loss, ledger, search, sessions } from "./loads.ts";
 
 const PERIODS = 12;
 const SAMPLE_MS = 5000;
 const IN_FLIGHT_MAX = 200;
-const GROWTH_MAX = { memoryMib: 1.1, diskMib: 1.25, descriptors: 1.25, p99Ms: 1.5 };
+const GROWTH_MAX = {
+  memoryMib: 1.1,
+  gatewayMib: 1.1,
+  diskMib: 1.25,
+  descriptors: 1.25,
+  p99Ms: 1.5,
+};
 /** Of the operations that a load should have run. */
 const DONE_SHARE_MIN = 0.9;
 const FLAGS = [
@@ -70,14 +77,15 @@ async function drive({ name, perSecond, operate, finish }: Load): Promise<void> 
   if (done < DONE_SHARE_MIN * turns) findings.push(`${name} has run too few operations`);
 }
 
-/** Each level is that of the highest node. */
-function sample({ nodes }: DkvCluster): Levels {
-  const ended = nodes.find(({ isRunning }) => !isRunning);
+/** Each other level than the gateway's is that of the highest node. */
+function sample({ nodes, gateways }: DkvCluster): Levels {
+  const ended = [...nodes, ...gateways].find(({ isRunning }) => !isRunning);
   if (ended !== undefined) throw new Error(`a node has ended:\n${ended.lastWords}`);
   const highest = (measure: (node: ClusterProcess) => number) => Math.max(...nodes.map(measure));
   const sorted = latencies.splice(0).sort((a, b) => a - b);
   return {
     memoryMib: highest(({ pid }) => memorySample(pid)!.rssBytes) / 2 ** 20,
+    gatewayMib: memorySample(gateways[0]!.pid)!.rssBytes / 2 ** 20,
     diskMib:
       highest(({ directory }) =>
         diskUsage(directory)
@@ -150,14 +158,15 @@ async function soak(): Promise<void> {
     flags: [...FLAGS, "--backup-to", repository],
   });
   ending.defer(() => cluster.stop());
-  const clientOf = (index: number) => connect(cluster.nodes[index]!);
-  const [bits, queue] = [ledger(clientOf(1)), jobs(libraries, cluster.nodes[1]!.port)];
+  const gateway = await cluster.addGateway();
+  const [bits, queue] = [ledger(connect(gateway)), jobs(libraries, gateway.port)];
   const loads = [
     bits,
     queue,
-    sessions(clientOf(0)),
-    cappedStream(clientOf(2)),
-    await search(clientOf(2)),
+    counter(connect(gateway)),
+    sessions(connect(gateway)),
+    cappedStream(connect(cluster.nodes[2]!)),
+    await search(connect(gateway)),
   ];
   await Promise.all([runPeriods(cluster), ...loads.map(drive)]);
   await until("all acknowledged jobs have run", async () => queue.notRun.size === 0);
