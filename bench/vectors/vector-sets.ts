@@ -13,11 +13,13 @@ import {
 } from "../command.ts";
 import { peerKind, type ServerProcess, SetupError, targetKind, Workspace } from "../harness.ts";
 import { peakResidentBytes } from "../process-stats.ts";
-import { atLeast, atMost, printBudgets, printTable, saveResults } from "../report.ts";
+import { atMost, printBudgets, printTable, saveResults } from "../report.ts";
 import { DIMENSIONS, Embeddings, recallOf } from "./embeddings.ts";
 import { VectorServer } from "./vector-server.ts";
 
-const RECALL_MIN = 0.95;
+const MISSED_PERCENT_MAX = 5;
+/** The median counts. The first passes compile code and fill caches. */
+const PASSES = 9;
 const MIB = 2 ** 20;
 const SIZES = {
   full: { elementCount: 200_000, queryCount: 250 },
@@ -53,12 +55,13 @@ async function measure(
         Number(String(each)),
       );
   };
-  await search();
-  const searchMicros = await server.microsOf(queries.length, search);
+  const passes = [];
+  while (passes.length < PASSES) passes.push(await server.microsOf(queries.length, search));
+  const searchMicros = passes.toSorted((a, b) => a - b)[PASSES >> 1]!;
   client.close();
   const peakMib = peakResidentBytes(pid) / MIB;
   await process.stop();
-  return { name, addMicros, searchMicros, recall: recallOf(found, truth), peakMib };
+  return { name, addMicros, searchMicros, passes, recall: recallOf(found, truth), peakMib };
 }
 
 async function vectorSets(flags: SetFlags): Promise<number> {
@@ -89,7 +92,11 @@ async function vectorSets(flags: SetFlags): Promise<number> {
   ]);
   printTable(`${elementCount} elements`, ["", "VADD µs", "VSIM µs", "Recall@10", "peak MiB"], rows);
   const budgets = [
-    atLeast("Recall@10 of VSIM", cells[0]!.recall, RECALL_MIN),
+    atMost(
+      "percent of the ten nearest that VSIM misses",
+      100 * (1 - cells[0]!.recall),
+      MISSED_PERCENT_MAX,
+    ),
     atMost("peak memory in MiB", cells[0]!.peakMib, sizeBytes(maxmemory) / MIB),
   ];
   const { busyCoresBefore } = workspace;

@@ -214,7 +214,7 @@ export function* vlinks(context: CommandContext): Steps {
   const set = openForRead(context);
   const number = set.numberOf(bytesAt(request, 2));
   if (number === undefined) return reply.nullBulk();
-  const count = 2 * set.shape.links;
+  const count = set.shape.links;
   const query = {
     vector: set.element(number),
     count,

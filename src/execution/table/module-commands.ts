@@ -408,7 +408,11 @@ export const VECTOR_SET_COMMANDS = commandsOf("module", VECTOR_WORK, {
     text("attributes"),
   ),
   vsim: row(-4, READS, "Return the elements that are most similar to a vector", ...SIMILARITY),
-}).map((command) => ({
-  ...command,
-  info: { ...command.info, acl: command.info.acl!.replace(" module", "") },
+}).map(({ info, ...others }) => ({
+  ...others,
+  info: {
+    ...info,
+    acl: info.acl!.replace(" module", ""),
+    tips: info.name === "vrandmember" ? ["nondeterministic_output"] : [],
+  },
 }));

@@ -60,7 +60,9 @@ const MAKERS: Readonly<Record<string, (key: string, count: number) => Words[]>> 
     ["TS.CREATE", key, "LABELS", "m1", "m1"],
     ["TS.MADD", ...numbers(count).flatMap((at) => [key, `${at}`, `${at / 4}`])],
   ],
-  vectorset: (key, count) => numbers(count).map((at) => vectorAddition(key, at)),
+  // Tests dump the samples very often, and each DUMP builds a graph. The large one has lists.
+  vectorset: (key, count) =>
+    numbers(Math.max(SIZES.small, count / 25)).map((at) => vectorAddition(key, at)),
   stream: (key, count) => [
     ...numbers(count).map((at) => ["XADD", key, `${at}-0`, "m1", `${at}`]),
     ["XGROUP", "CREATE", key, "g", "0"],
