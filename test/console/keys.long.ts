@@ -399,7 +399,7 @@ describe.skipIf(!HAS_CHROMIUM)("the key browser", () => {
       await press(page, "Add element");
       await saveForm(page, { Element: "north", Vector: "0 1" });
       await see('{"n":10}');
-      await content().getByRole("button", { name: "Next" }).click();
+      await press(page, "More elements");
       await see("west9");
       await enter("Similar to an element", "east");
       await see("0.5000");

@@ -79,8 +79,8 @@ const RETENTION: EditField = {
   hint: "Such as 12h or 30d. Empty: it keeps all samples.",
 };
 export const VECTOR_FIELDS: readonly EditField[] = [
-  { name: "member", label: "Element", kind: "line" },
-  { name: "value", label: "Vector", kind: "plain", hint: "Numbers, such as 0.1, -2, 3." },
+  { name: "element", label: "Element", kind: "line" },
+  { name: "vector", label: "Vector", kind: "plain", hint: "Numbers, such as 0.1, -2, 3." },
 ];
 const TTL: EditField = {
   name: "ttl",
@@ -115,12 +115,14 @@ const elementOf = ({
   score,
   end,
   json,
+  element,
+  vector,
   capacity,
   errorRate,
   retention = "",
 }: EditValues) => ({
-  name: field ?? member,
-  value: value ?? json,
+  name: field ?? member ?? element,
+  value: value ?? json ?? vector,
   capacity: capacity?.trim(),
   errorRate: errorRate?.trim(),
   retentionMs: ttlMsOf(retention),
@@ -158,12 +160,20 @@ function subjectOf({ type, row }: ShownElement) {
 }
 
 export function newKeyForm(database: BrowsedDatabase, onDone: (key: string) => void): EditForm {
-  const ofTypes = [FIELD, MEMBER, SCORE, VALUE, JSON_VALUE, CAPACITY, ERROR_RATE, RETENTION].map(
-    (field) => ({
-      ...field,
-      isShown: ({ type }: EditValues) => ELEMENT_FIELDS[type as DataType].includes(field),
-    }),
-  );
+  const ofTypes = [
+    FIELD,
+    MEMBER,
+    SCORE,
+    VALUE,
+    JSON_VALUE,
+    CAPACITY,
+    ERROR_RATE,
+    RETENTION,
+    ...VECTOR_FIELDS,
+  ].map((field) => ({
+    ...field,
+    isShown: ({ type }: EditValues) => ELEMENT_FIELDS[type as DataType].includes(field),
+  }));
   return {
     title: "New key",
     fields: [

@@ -55,8 +55,14 @@ function additionForm(target: BrowsedKey, info: Info): EditForm {
     fields: VECTOR_FIELDS,
     action: "Add",
     done: "The element was added.",
-    submit: ({ member, value }) =>
-      changeVectorSet(target, ["VADD", ...reduction, ...vectorWords(value!), member!, ...settings]),
+    submit: ({ element, vector }) =>
+      changeVectorSet(target, [
+        "VADD",
+        ...reduction,
+        ...vectorWords(vector!),
+        element!,
+        ...settings,
+      ]),
   };
 }
 
@@ -112,10 +118,10 @@ export function VectorSetValue({ target, version, ask }: ValueProps) {
           disabled={like !== "" || starts.length === 1}
           onClick={() => setStarts(starts.slice(0, -1))}
         >
-          Previous
+          Earlier elements
         </Button>
         <Button disabled={next === undefined} onClick={() => setStarts([...starts, `[${next}`])}>
-          Next
+          More elements
         </Button>
       </div>
     </>
