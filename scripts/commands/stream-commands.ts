@@ -57,7 +57,7 @@ const COMMANDS = [
     arity: -2,
     access: "RW update",
     since: "8.6.0",
-    summary: "Configure idempotent producers. dkv refuses it, and drops it from imported data",
+    summary: "Configure idempotent producers",
     rest: [number("idmp-duration", "IDMP-DURATION"), number("idmp-maxsize", "IDMP-MAXSIZE")],
   },
   {
@@ -65,7 +65,7 @@ const COMMANDS = [
     arity: 5,
     access: "RW update",
     since: "8.6.2",
-    summary: "Record a producer's ID of an entry. dkv refuses it, and drops it from imported data",
+    summary: "Record a producer's ID of an entry",
     rest: [text("pid"), text("iid"), text("stream-id")],
   },
 ];

@@ -4,9 +4,11 @@ export const EVICTION_POLICIES = [
   "volatile-lfu",
   "volatile-random",
   "volatile-ttl",
+  "volatile-lrm",
   "allkeys-lru",
   "allkeys-lfu",
   "allkeys-random",
+  "allkeys-lrm",
   "noeviction",
 ] as const;
 

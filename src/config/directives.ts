@@ -8,6 +8,7 @@
 
 import { EVICTION_POLICIES } from "../base/eviction-policy.ts";
 import { OBSTACLE_KINDS } from "../base/obstacle-kinds.ts";
+import { PRODUCER_NAMES_MAX, PRODUCER_SECONDS_MAX } from "../base/stream-producers.ts";
 import { BACKUP } from "./backup-directives.ts";
 import { CLUSTER } from "./cluster-directives.ts";
 import { type Directive, fixed, settable } from "./directive.ts";
@@ -232,6 +233,14 @@ const ENCODINGS = {
   "hll-sparse-max-bytes": settable("data", memory(UNBOUNDED), {
     default: "3000",
     help: "Bytes up to which a HyperLogLog keeps the sparse encoding; at most 12304, the size of the dense one, count.",
+  }),
+  "stream-idmp-duration": settable("data", integer({ min: 1, max: PRODUCER_SECONDS_MAX }), {
+    default: "100",
+    help: "Seconds for which XADD IDMP remembers an ID.",
+  }),
+  "stream-idmp-maxsize": settable("data", integer({ min: 1, max: PRODUCER_NAMES_MAX }), {
+    default: "100",
+    help: "Most such IDs for each producer.",
   }),
   "stream-node-max-entries": settable("data", integer(ANY_INTEGER), {
     default: "100",

@@ -56,7 +56,7 @@ const HARMLESS: Readonly<Record<string, string>> = {
   "they belong to commands and options that dkv answers with an error": `
     array-slice-size array-sparse-kmax array-sparse-kmin cluster-slot-stats-enabled commandlog-large-reply-max-len
     commandlog-large-request-max-len commandlog-reply-larger-than commandlog-request-larger-than enable-debug-command
-    enable-module-command enable-protected-configs stream-idmp-duration stream-idmp-maxsize
+    enable-module-command enable-protected-configs
     vset-force-single-threaded-execution cf-bucket-size cf-expansion-factor cf-initial-size cf-max-expansions
     cf-max-iterations search-enable-unstable-features search-ext-load search-friso-ini search-min-phonetic-term-len
     search-_print-profile-clock`,

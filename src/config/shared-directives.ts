@@ -63,6 +63,8 @@ export const SCOPES: Readonly<Record<DirectiveName, Scope>> = {
   "slowlog-entry-max-argc": EVALUATED,
   "slowlog-entry-max-string-len": EVALUATED,
   "hll-sparse-max-bytes": EVALUATED,
+  "stream-idmp-duration": EVALUATED,
+  "stream-idmp-maxsize": EVALUATED,
   "stream-node-max-entries": EVALUATED,
   "stream-node-max-bytes": EVALUATED,
   "search-default-dialect": EVALUATED,
@@ -244,3 +246,14 @@ export const SHARED_DIRECTIVES: ReadonlySet<DirectiveName> = new Set(
 export const GATEWAY_DIRECTIVES: readonly DirectiveName[] = [...SHARED_DIRECTIVES].filter(
   (name) => !DIRECTIVES[name].isSecret,
 );
+
+const VALUES_SINCE_0140 = new Map([
+  ["redis-compatibility", /^8$/],
+  ["maxmemory-policy", /-lrm$/i],
+  ["notify-keyspace-events", /[ocaSTIV]/],
+]);
+
+/** Returns true if dkv 0.13 shares the directive, but refuses this value. */
+export function isValueSince0140(name: string, value: string): boolean {
+  return VALUES_SINCE_0140.get(name.toLowerCase())?.test(value) === true;
+}

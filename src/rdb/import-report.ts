@@ -11,7 +11,7 @@ export class ImportReport {
   /** Keys that are left out because they have expired. */
   expiredKeys = 0;
   libraries = 0;
-  /** IDs by which XADD … IDMP knows a repeated entry. dkv has no such option. */
+  /** IDs by which XADD … IDMP knows a repeated entry, and which are too long for dkv. */
   droppedProducerIds = 0;
   /** Pending entries of streams that have no consumer. */
   releasedEntries = 0;

@@ -9,6 +9,8 @@ export interface RdbDialect {
   readonly fieldExpiries: "redis" | "valkey" | undefined;
   /** Whether a stream has the time at which each consumer last got an entry. */
   readonly hasActiveTimes: boolean;
+  /** Whether a stream has its idempotent producers. */
+  readonly hasProducers?: boolean;
 }
 
 export const REDIS_70: RdbDialect = {
@@ -31,6 +33,13 @@ export const REDIS_74: RdbDialect = {
   magic: "REDIS0012",
   fieldExpiries: "redis",
   hasActiveTimes: true,
+};
+
+export const REDIS_86: RdbDialect = {
+  ...REDIS_74,
+  version: 13,
+  magic: "REDIS0013",
+  hasProducers: true,
 };
 
 export const VALKEY_9: RdbDialect = {

@@ -320,7 +320,7 @@ export class RdbFile {
     let lengths = "";
     for (const part of parts) {
       if (part.kind === "released") released++;
-      if (part.kind === "producers") producerIds = part.idCount;
+      if (part.kind === "producers") producerIds = part.droppedCount;
       if (part.kind === "state" && part.count !== part.statedCount)
         lengths = `has ${part.count} entries, and the file says ${part.statedCount}`;
       yield part;

@@ -15,6 +15,15 @@
  */
 
 import { STREAM_NAME_BYTES_MAX } from "../base/record/record.ts";
+import {
+  isAfter,
+  NAMING_BYTES_MAX,
+  type NamedEntry,
+  NO_PRODUCERS,
+  PRODUCER_NAMES_MAX,
+  PRODUCER_SECONDS_MAX,
+  type ProducerState,
+} from "../base/stream-producers.ts";
 import { exactInteger } from "../base/text/integer.ts";
 import { BeyondLimit, ensure } from "./byte-reader.ts";
 import { readListpack } from "./listpack.ts";
@@ -38,7 +47,7 @@ interface Delivery {
 }
 
 /**
- * The entries come first, then the state, then each group with its consumers. An ID has 16 bytes: milliseconds and sequence,
+ * The entries come first, then the state, then each group with its consumers, then the producers. An ID has 16 bytes: milliseconds and sequence,
  * big-endian.
  */
 export type StreamPart =
@@ -69,8 +78,10 @@ export type StreamPart =
     }
   /** A pending entry of the last consumer, or one of the last group that has no consumer. */
   | ({ readonly kind: "pending" | "released"; readonly id: Buffer } & Delivery)
-  /** XADD … IDMP has remembered so many IDs of producers. */
-  | { readonly kind: "producers"; readonly idCount: number }
+  /** A name that XADD … IDMP has remembered. `isNewest`: among those of its producer. */
+  | ({ readonly kind: "named"; readonly isNewest: boolean } & NamedEntry)
+  /** Follows the names, and is missing if all is as in a new stream. `droppedCount` names were too long. */
+  | { readonly kind: "producers"; readonly state: ProducerState; readonly droppedCount: number }
   /** The reader has passed a deleted entry or an empty node. The caller can pause within any number of them. */
   | { readonly kind: "passed"; readonly bytes: number }
   /** The reader has taken so much memory, or has given it back if the number is negative. */
@@ -133,18 +144,13 @@ function* unpackNode(base: Buffer, listpack: Buffer): Generator<StreamPart> {
   ensure(elements.next().done === true);
 }
 
-/** Returns the number of the producers' IDs. */
-function passProducers(reader: RdbReader): number {
-  let idCount = 0;
+function passProducers(reader: RdbReader): void {
   reader.passEach(2, "n");
   for (let left = reader.length(); left > 0; left--) {
     reader.passText();
-    const count = reader.length();
-    reader.passEach(count, "tnn");
-    idCount += count;
+    reader.passEach(reader.length(), "tnn");
   }
   reader.passEach(2, "n");
-  return idCount;
 }
 
 class StreamDecoder {
@@ -176,8 +182,45 @@ class StreamDecoder {
     yield this.#state(count, newest);
     const names = new Set<string>();
     for (let groups = reader.length(); groups > 0; groups--) yield* this.#group(names);
-    if (this.#type >= RdbType.STREAM_4) yield { kind: "producers", idCount: passProducers(reader) };
+    if (this.#type >= RdbType.STREAM_4) yield* this.#producers();
     yield this.#note(-this.#notedBytes);
+  }
+
+  *#producers(): Generator<StreamPart> {
+    const reader = this.#reader;
+    // The import of dkv 0.13 and older writes zeros.
+    const seconds = exact(reader.uint64()) || NO_PRODUCERS.seconds;
+    const namesMax = exact(reader.uint64()) || NO_PRODUCERS.namesMax;
+    ensure(seconds <= PRODUCER_SECONDS_MAX && namesMax <= PRODUCER_NAMES_MAX);
+    const seen = new Set<string>();
+    let droppedCount = 0;
+    for (let left = reader.length(); left > 0; left--)
+      droppedCount += yield* this.#namesOf(yield* this.#newName(seen, Infinity));
+    const [added, duplicates] = [exact(reader.uint64()), exact(reader.uint64())];
+    const state = { seconds, namesMax, added, duplicates };
+    if (seen.size > 0 || !Bun.deepEquals(state, NO_PRODUCERS))
+      yield { kind: "producers", state, droppedCount };
+  }
+
+  /** Returns the number of names that are too long. */
+  *#namesOf(producer: Buffer): Generator<StreamPart, number> {
+    const notedBefore = this.#notedBytes;
+    const seen = new Set<string>();
+    let newest: NamedEntry | undefined;
+    let droppedCount = 0;
+    for (let left = this.#reader.length(); left > 0; left--) {
+      const name = yield* this.#newName(seen, Infinity);
+      let entry = { producer, name, id: this.#id() };
+      if (producer.length + name.length > NAMING_BYTES_MAX) droppedCount++;
+      else if (newest === undefined) newest = entry;
+      else {
+        if (isAfter(entry, newest)) [entry, newest] = [newest, entry];
+        yield { kind: "named", isNewest: false, ...entry };
+      }
+    }
+    if (newest !== undefined) yield { kind: "named", isNewest: true, ...newest };
+    yield this.#note(notedBefore - this.#notedBytes);
+    return droppedCount;
   }
 
   #note(bytes: number): StreamPart {
@@ -203,9 +246,9 @@ class StreamDecoder {
     return { kind: "state", lastId, deletedIdMax, entriesAdded, count, statedCount };
   }
 
-  *#newName(seen: Set<string>): Generator<StreamPart, Buffer> {
+  *#newName(seen: Set<string>, bytesMax = STREAM_NAME_BYTES_MAX): Generator<StreamPart, Buffer> {
     const text = this.#reader.text();
-    if (text.length > STREAM_NAME_BYTES_MAX) throw LONG_NAME;
+    if (text.length > bytesMax) throw LONG_NAME;
     const name = Buffer.from(text);
     ensure(!seen.has(name.toString("latin1")));
     seen.add(name.toString("latin1"));

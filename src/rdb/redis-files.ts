@@ -44,7 +44,7 @@ export class AofError extends Error {
 
 /** Said after an import of a file with a later version than Redis 7.0 writes. */
 export const NEWER_SOURCE_HINT =
-  "the data comes from a later server than Redis 7.0: set redis-compatibility 7.4, so that programs get the replies that they know";
+  "the data comes from a later server than Redis 7.0: set redis-compatibility 7.4 or 8, so that programs get the replies that they know";
 
 export const MANIFEST_SUFFIX = ".manifest";
 /** Redis's own manifests have a few lines. */

@@ -186,7 +186,8 @@ export class Store {
       find: () => this.findAny(),
       expiryMs: () => this.expiryMs,
       noteExpired: (expiry) => this.keyspace.noteExpired(expiry),
-      announce: (event) => this.announce(event),
+      announce: (event, fields) => this.hooks.announce(event, fields),
+      wantsFields: () => this.hooks.wantsFields,
       runAside: (...work) => this.housekeeping.runAside(...work),
     });
     this.filter = new BloomFilter(this.#records, this);

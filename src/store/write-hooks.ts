@@ -26,8 +26,10 @@ export type StoreEvent = "expired" | "evicted" | "hexpired" | "del";
 
 /** Follows the changes of keys, for key events and tracking. Keys have one character per byte. */
 export interface StoreObserver {
+  /** Whether events have to name the fields of hashes. */
+  readonly wantsFields?: boolean;
   onWrite(key: string): void;
-  onEvent(event: StoreEvent, key: string, database: number): void;
+  onEvent(event: StoreEvent, key: string, database: number, fields?: readonly string[]): void;
   /** Called after a unit outside of commands has ended, or was taken back. */
   onOwnUnit(hasEnded: boolean): void;
 }
@@ -74,10 +76,14 @@ export class WriteHooks {
     this.install();
   }
 
+  get wantsFields(): boolean {
+    return this.#observer?.wantsFields === true;
+  }
+
   /** Tells the observer of an event of the selected key. A removal is announced right after its record was written. */
-  announce(event: StoreEvent): void {
+  announce(event: StoreEvent, fields?: readonly string[]): void {
     if (this.#observer === undefined || this.#records.space === SYSTEM_DATABASE) return;
-    this.#observer.onEvent(event, this.#store.selectedKey, this.#store.database);
+    this.#observer.onEvent(event, this.#store.selectedKey, this.#store.database, fields);
   }
 
   onOwnUnit(hasEnded: boolean): void {

@@ -6,7 +6,6 @@ import { COMMANDS } from "../../src/execution/table/command-table.ts";
 
 const WITHOUT_ROW = {
   "only nodes send it": ["ft._read", "ft._write", "ts._read"],
-  "dkv refuses it": ["xcfgset", "xidmprecord"],
   "it needs a second server": ["migrate"],
   "it needs an LFU policy": ["object|freq"],
   "it deploys code": ["function|delete", "function|flush", "function|load", "function|restore"],

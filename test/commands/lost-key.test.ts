@@ -27,7 +27,7 @@ const ANSWERS: Readonly<Record<string, readonly string[]>> = {
   "-ERR TSDB: key already exists": ["ts.create"],
 };
 /** Scripts call the other commands. dkv refuses the two for streams, and OBJECT FREQ needs an LFU policy. */
-const NOT_ASKED = /^(eval|fcall|spublish|ssubscribe|sunsubscribe|xcfgset|xidmprecord|object\|freq)/;
+const NOT_ASKED = /^(eval|fcall|spublish|ssubscribe|sunsubscribe|object\|freq)/;
 
 /** Forms that depend on more of the old key than the rows do, and commands without a row. All have to fail. */
 const MORE = [

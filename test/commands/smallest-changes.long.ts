@@ -25,7 +25,6 @@ const EXCEPTIONS = {
     geosearchstore sdiffstore sinterstore sunionstore zdiffstore zinterstore zrangestore zunionstore`,
   "changes the layout of a series' root, and writes that whole":
     "ts.alter ts.createrule ts.deleterule",
-  "is refused": "xcfgset xidmprecord",
   "changes a page of codes, whose columns no short patch describes": "vadd vrem",
   "transfers a serialized value": "migrate restore restore-asking bf.loadchunk",
   "changes functions or indexes, and no value": `cluster|functions function|delete function|flush function|load function|restore
@@ -107,6 +106,7 @@ const SUBJECTS: Record<string, Subject> = {
       ${READ}; ${READ} > XACK k g #001-0; ${READ} > XACKDEL k g IDS 1 #001-0; ${READ} > XCLAIM k g d 0 #001-0;
       ${READ} > XAUTOCLAIM k g d 0 #001-0; ${READ} > XNACK k g FAIL IDS 1 #001-0; XGROUP CREATE k g# $; XGROUP SETID k g #-0;
       XGROUP CREATECONSUMER k g c#; XGROUP CREATECONSUMER k g e > XGROUP DELCONSUMER k g e; XGROUP CREATE k h $ > XGROUP DESTROY k h;
+      XCFGSET k IDMP-DURATION 7 > XCFGSET k IDMP-DURATION 8; XADD k #000-0 f v > XIDMPRECORD k p i# #000-0;
       XLEN k > XTRIM k MAXLEN FEWER`,
   },
   "Bloom filter": {

@@ -13,6 +13,7 @@
  * the value. Its rules write buckets of 1000 to the keys sum, var.p and twa.
  * format-9.tar.gz: made by commit 02ca9b2c, and killed. It got TS.ADD s 1 nan, SETRANGE short 9999 a, SETRANGE long 99999 b, and an expiry for short.
  * format-10.tar.gz: made by commit bec5563d, and killed. It got SETRANGE edited 999 a, APPEND edited b, an expiry for that, and HSET hash a 1.
+ * format-11.tar.gz: made by commit 553540f8, and killed. It got XADD jobs 1-0 a b, and a group g whose consumer c has read that.
  */
 
 import { afterEach, expect, test } from "bun:test";
@@ -355,6 +356,29 @@ test("a directory of format 10 opens whole, and has the latest format only once 
   await server.restart();
   expect(formatOf(server)).toBe(FORMAT_MAX);
   expect((await finalize()).stdout).toStartWith(`data format ${FORMAT_MAX}, finalized`);
+  expect(await server.terminate()).toBe(0);
+  expect(await runDkv(["check", server.directory])).toMatchObject({ exitCode: 0 });
+}, 120_000);
+
+test("a directory of format 11 opens whole, and has format 12 only once it has a producer", async () => {
+  const server = await startOn("format-11.tar.gz");
+  let client = new Redis(server.port, { protocol: 2 });
+  const ask = async (line: string) => `${await client.call(...(line.split(" ") as [string]))}`;
+  await ask("CONFIG SET redis-compatibility 8");
+  expect(await ask("XPENDING jobs g")).toBe("1,1-0,1-0,c,1");
+  await ask(`XADD jobs ${FAR_MS}-0 a b`);
+  expect(await ask("XINFO STREAM jobs")).toMatch(/^length,2,.*pids-tracked,0,/);
+  await client.restore("copy", 0, await client.dumpBuffer("jobs"));
+  expect(formatOf(server)).toBe(11);
+
+  const id = await ask("XADD jobs IDMP p i * a b");
+  expect(formatOf(server)).toBe(12);
+  client.disconnect();
+  await server.kill();
+  await server.restart();
+  client = new Redis(server.port, { protocol: 2 });
+  expect(await ask("XADD jobs IDMP p i * a b")).toBe(id);
+  client.disconnect();
   expect(await server.terminate()).toBe(0);
   expect(await runDkv(["check", server.directory])).toMatchObject({ exitCode: 0 });
 }, 120_000);

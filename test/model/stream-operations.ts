@@ -145,6 +145,7 @@ const ids = (max: number) => {
 
 /** The commands and options that Redis 8.2 to 8.8 have added. */
 export const LATER_OPERATIONS: readonly Operation[] = [
+  rarely(5, () => ["XCFGSET", key(), oneOf("IDMP-MAXSIZE", "IDMP-DURATION"), count(9)]),
   () => ["XDELEX", key(), ...random.shuffle([maybe(rule()), ids(40)]).flat()],
   () => ["XACKDEL", key(), group(), ...random.shuffle([maybe(rule()), ids(100)]).flat()],
   () => [

@@ -12,7 +12,7 @@ import { modelRuns, type Subject, withRedis } from "./subject.ts";
 const RUNS_PER_KILL = 25;
 
 /** Redis 8.8 has these fields of XINFO STREAM, and Redis 7.4 does not. */
-const LATER_FIELD = /\$\d+\r\n(idmp-\w+|[pi]ids-\w+|nacked-count)\r\n:\d+\r\n/g;
+const LATER_FIELD = /\$\d+\r\nnacked-count\r\n:\d+\r\n/g;
 
 const withoutTimes = (reply: string) =>
   reply

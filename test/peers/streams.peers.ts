@@ -28,10 +28,10 @@ const AOF_FLAGS = [
 ];
 
 const isRedis88 = ({ isValkey, major, minor }: Peer) => !isValkey && major * 100 + minor >= 808;
-/** With 7.4, dkv lowers an ENTRIESREAD that is too high, as Redis 8.8 does. The other peers keep it. */
+/** With 8, dkv lowers an ENTRIESREAD that is too high, as Redis 8.8 does. The other peers keep it. */
 const flagsFor = (peer: Peer) => [
   ...STREAM_FLAGS,
-  ...["--appendfsync", "no", "--redis-compatibility", isRedis88(peer) ? "7.4" : "7.0"],
+  ...["--appendfsync", "no", "--redis-compatibility", isRedis88(peer) ? "8" : "7.0"],
 ];
 
 function fieldsOf(reply: ReplyValue): Record<string, ReplyValue> {
@@ -55,7 +55,10 @@ async function stateOf(connection: RawConnection, key: string) {
       .filter((consumer) => consumer["pel-count"] !== 0)
       .map((consumer) => [consumer["name"], consumer["pending"]]),
   }));
-  const names = "length last-generated-id max-deleted-entry-id entries-added".split(" ");
+  const names =
+    "length last-generated-id max-deleted-entry-id entries-added idmp-maxsize pids-tracked iids-tracked".split(
+      " ",
+    );
   return { counters: names.map((name) => stream[name]), entries: stream["entries"], groups };
 }
 
@@ -123,7 +126,7 @@ async function followPeer(peer: Peer, peerPort: number, folder: string, port: nu
     await askValue(source, "DEL", "a");
   }
   const counted = /dropped_idmp_commands:[1-9]/.test(`${await askValue(feed, "INFO", "stats")}`);
-  expect(counted).toBe(isRedis88(peer));
+  expect(counted).toBe(false);
 }
 
 for (const peer of PEERS)

@@ -69,7 +69,9 @@ function entriesBelow(stream: Stream, number: number): number {
 /** Throws if a page is linked twice or has leaked, or if a count is wrong. */
 export function auditPages(stream: Stream): void {
   const { root, pages } = stream;
-  const numbers = [root.entriesTop, root.groupsTop, root.garbage].filter((number) => number !== 0);
+  const numbers = [root.entriesTop, root.groupsTop, root.producersTop, root.garbage].filter(
+    (number) => number !== 0,
+  );
   root.tail.collectLinks(0, root.tail.count, numbers);
   let bytes = 0;
   for (const number of numbers) {

@@ -78,6 +78,8 @@ function capped({ elements, keys }: DataSize): DataSet {
         before: [add, "XCLAIM <key> busy worker 0 <n> FORCE JUSTID"],
       }),
       row("XSETID <key> <n>"),
+      row("XCFGSET <key> IDMP-MAXSIZE 50"),
+      row("XIDMPRECORD <key> shop <n> <at>"),
     ],
   };
 }

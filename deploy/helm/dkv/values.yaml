@@ -43,8 +43,9 @@ cluster:
 # Further directives of docs/configuration.md. A list gives one line for each item.
 #   maxmemory-policy: allkeys-lru
 #   rename-command: ['FLUSHALL ""', 'FLUSHDB ""']
+# redis-compatibility `auto`: 8 for a new installation. An upgrade keeps what the installation had.
 config:
-  redis-compatibility: "7.4"
+  redis-compatibility: auto
 
 # A memory limit is required. Kubernetes takes it as the request, too.
 resources:

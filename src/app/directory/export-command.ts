@@ -26,7 +26,7 @@ import { ExportError } from "../../migration/export/export-error.ts";
 import type { ExportSource } from "../../migration/export/export-source.ts";
 import { KeySelection, type SelectionWish } from "../../migration/export/key-selection.ts";
 import { type ExportSummary, exportRdb } from "../../migration/export/rdb-export.ts";
-import { REDIS_70, REDIS_74, VALKEY_9 } from "../../rdb/rdb-dialects.ts";
+import { REDIS_70, REDIS_74, REDIS_86, VALKEY_9 } from "../../rdb/rdb-dialects.ts";
 import { LaterFormatError } from "../../store/directory/identity.ts";
 import type { Output } from "../../tools/environment.ts";
 import { ProgressLine } from "../../tools/terminal/progress-line.ts";
@@ -48,7 +48,12 @@ const EXIT_DONE = 0;
 const EXIT_FAILED = 1;
 const EXIT_USAGE = 2;
 const STANDARD_OUTPUT = "-";
-const DIALECTS = { "redis-7.0": REDIS_70, "redis-7.4": REDIS_74, "valkey-9": VALKEY_9 };
+const DIALECTS = {
+  "redis-7.0": REDIS_70,
+  "redis-7.4": REDIS_74,
+  "redis-8.6": REDIS_86,
+  "valkey-9": VALKEY_9,
+};
 const EXPIRY_ADVICE = "Add --for redis-7.4, --for valkey-9 or --aof";
 const SYNC_EXPIRY_ADVICE =
   "Send CONFIG SET redis-compatibility 7.4, or run dkv export with --for valkey-9 or --aof";

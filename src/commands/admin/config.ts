@@ -1,5 +1,10 @@
 /** CONFIG (https://redis.io/docs/latest/commands/?group=server). The directives and their rules are in src/config. */
+
 import { toBytes } from "../../base/bytes/byte-text.ts";
+import { REDIS8_FORMAT } from "../../base/record/formats.ts";
+import { CommandError } from "../../base/reply-errors.ts";
+import { nodesBelow } from "../../cluster/format-gate.ts";
+import { isValueSince0140 } from "../../config/shared-directives.ts";
 import { rewriteConfiguration } from "../../execution/access/configured-users.ts";
 import { namesFit, SYNTAX_ERROR } from "../../execution/arguments.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
@@ -34,6 +39,16 @@ function get(context: CommandContext): void {
   }
 }
 
+/** An older node would keep its value, so the cluster's behaviour would depend on the primary. */
+function checkOlderNodes({ server }: CommandContext, name: string, value: string): void {
+  const topology = server.cluster?.topology;
+  if (topology?.isPlain !== true || !isValueSince0140(name, value)) return;
+  if (nodesBelow(topology.value, REDIS8_FORMAT).length > 0)
+    throw new CommandError(
+      `ERR CONFIG SET failed (possibly related to argument '${name}') - this value needs dkv 0.14.0 on all nodes: upgrade those that CLUSTER INFO names`,
+    );
+}
+
 function set(context: CommandContext): void {
   const { server, client, request, reply } = context;
   if (request.count % 2 !== 0) {
@@ -47,6 +62,7 @@ function set(context: CommandContext): void {
     const isText = toBytes(value) === request.latin1(at + 1);
     pairs.push([request.latin1(at), isText ? value : undefined]);
   }
+  for (const [name, value] of pairs) checkOlderNodes(context, name, value ?? "");
   const setsPassword = pairs.some(([name]) => name.toLowerCase() === "requirepass");
   if (setsPassword) server.users.spare(client);
   const error = server.config.set(pairs);

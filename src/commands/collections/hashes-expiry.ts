@@ -161,6 +161,7 @@ const expire =
       else {
         applyExpiry(context, hash, expiry);
         reply.integer(isPast(context, expiry) ? DELETED : CHANGED);
+        context.server.keyObserver.noteField(context.request, index);
         isChanged = true;
       }
     }
@@ -203,6 +204,7 @@ function hpersist(context: CommandContext): void {
     else {
       hash.setExpiry(0);
       reply.integer(CHANGED);
+      context.server.keyObserver.noteField(context.request, index);
       isChanged = true;
     }
   }
@@ -284,6 +286,7 @@ function getAndExpire(
     replyValue(context, hash);
     if (expiry === undefined || (expiry === 0 && hash.expiry === 0)) continue;
     applyExpiry(context, hash, expiry);
+    context.server.keyObserver.noteField(context.request, index);
     isChanged = true;
   }
   if (isChanged) saveExpiry(context, hash, expiry!);
@@ -318,6 +321,7 @@ function hsetex(context: CommandContext): void {
   const { bytes, starts, ends } = request;
   for (let index = fields.first; index < fields.end; index += 2) {
     const exists = hasField(context, hash, index);
+    context.server.keyObserver.noteField(context.request, index);
     const next = expiry ?? hash.expiry;
     if (!isPast(context, next)) hash.put(bytes, starts[index + 1]!, ends[index + 1]!, next);
     else if (exists) hash.remove();

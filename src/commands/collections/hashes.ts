@@ -153,6 +153,7 @@ const hdel = (context: CommandContext): void => {
   for (let index = 2; index < context.request.count; index++) {
     if (!hasField(context, hash, index)) continue;
     hash.remove();
+    context.server.keyObserver.noteField(context.request, index);
     removed++;
   }
   if (removed > 0) hash.save();

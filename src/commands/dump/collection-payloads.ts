@@ -2,7 +2,7 @@
 
 import type { CommandContext } from "../../execution/handler.ts";
 import { crc64 } from "../../rdb/crc64.ts";
-import { type RdbDialect, REDIS_70, REDIS_74 } from "../../rdb/rdb-dialects.ts";
+import { type RdbDialect, REDIS_70, REDIS_74, REDIS_86 } from "../../rdb/rdb-dialects.ts";
 import { RdbType } from "../../rdb/rdb-reader.ts";
 import { footerOf, RdbWriter } from "../../rdb/rdb-writer.ts";
 import type { Job, Outlet, Steps } from "../../store/jobs/job.ts";
@@ -22,6 +22,7 @@ export const view = (bytes: Uint8Array, from: number, to: number): Buffer =>
 export function dialectOf({ server }: CommandContext, facts: ValueFacts): RdbDialect {
   if (!server.config.isRedis74) return REDIS_70;
   if (facts.fieldExpiry !== 0) return REDIS_74;
+  if (facts.hasProducers && server.config.isRedis8) return REDIS_86;
   return facts.output.dialect;
 }
 

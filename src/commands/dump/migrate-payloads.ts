@@ -2,7 +2,14 @@
 
 import type { CommandContext } from "../../execution/handler.ts";
 import { type Crc64, crc64 } from "../../rdb/crc64.ts";
-import { type RdbDialect, REDIS_70, REDIS_74, VALKEY_9 } from "../../rdb/rdb-dialects.ts";
+import {
+  type RdbDialect,
+  REDIS_70,
+  REDIS_72,
+  REDIS_74,
+  REDIS_86,
+  VALKEY_9,
+} from "../../rdb/rdb-dialects.ts";
 import { footerOf, RdbWriter } from "../../rdb/rdb-writer.ts";
 import { atOnce, type Job, type Outlet, type Steps } from "../../store/jobs/job.ts";
 import { LONG_ELEMENTS } from "../../store/jobs/jobs.ts";
@@ -29,6 +36,7 @@ export interface KeyPayload {
 /** The expiries of fields are never left out, whatever `redis-compatibility` says. */
 function dialectsOf(context: CommandContext, facts: ValueFacts): RdbDialect[] {
   if (facts.fieldExpiry !== 0) return [REDIS_74, VALKEY_9];
+  if (facts.hasProducers) return [REDIS_86, REDIS_72, REDIS_70];
   return [...new Set([dialectOf(context, facts), REDIS_70])];
 }
 

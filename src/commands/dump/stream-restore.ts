@@ -14,6 +14,8 @@ import type { Stream } from "../../store/types/streams/stream.ts";
 const STEP_BYTES = 32 * 1024;
 /** Added to the bytes of each part, so that a step has at most 256. */
 const PART_BYTES = 128;
+/** Items of the tree of producers that may hold one name. */
+const NAME_COPIES = 4;
 /** Compression and shared fields let a short payload stand for terabytes. */
 const EXPANSION_MAX = 10_000;
 const TOO_DENSE = new CommandError(
@@ -42,6 +44,7 @@ function joined(strings: readonly Buffer[]): EntryStrings {
 
 function bytesOf({ part, group, consumer }: Change): number {
   if (part.kind === "passed") return part.bytes;
+  if (part.kind === "named") return NAME_COPIES * (part.producer.length + part.name.length);
   if (part.kind !== "entry") return (group?.name.length ?? 0) + (consumer?.name.length ?? 0);
   return ID_BYTES + bytesOfStrings(part.strings);
 }
@@ -73,8 +76,15 @@ function apply(stream: Stream, change: Change, time: Store["pipeline"]["time"]):
     stream.root.lastId.set(new StreamId(part.lastId));
     stream.root.deletedIdMax.set(new StreamId(part.deletedIdMax));
     stream.root.entriesAdded = part.entriesAdded;
-  } else if (part.kind !== "noted" && part.kind !== "passed" && part.kind !== "producers")
-    applyToGroup(stream, change, time);
+  } else if (part.kind === "named" || part.kind === "producers") applyToProducers(stream, part);
+  else if (part.kind !== "noted" && part.kind !== "passed") applyToGroup(stream, change, time);
+}
+
+/** While a node of the cluster is too old for producers, the stream arrives without them, as it would at that node. */
+function applyToProducers({ producers }: Stream, part: PartOf<"named" | "producers">): void {
+  if (producers.raiseFormat() !== undefined) return;
+  if (part.kind === "named") producers.insert(part, part.isNewest);
+  else producers.putState(part.state);
 }
 
 function applyToGroup(

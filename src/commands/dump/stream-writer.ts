@@ -4,6 +4,7 @@
  * These types of the format have no pending entry without a consumer. Entries that XNACK has released get one that is named
  * RELEASED_CONSUMER. Their time of delivery is 0, so XCLAIM and XAUTOCLAIM take them at once.
  */
+import { NO_PRODUCERS } from "../../base/stream-producers.ts";
 import type { RdbDialect } from "../../rdb/rdb-dialects.ts";
 import { RdbType } from "../../rdb/rdb-reader.ts";
 import type { RdbWriter } from "../../rdb/rdb-writer.ts";
@@ -18,6 +19,7 @@ import {
   type StreamConsumer,
 } from "../../store/types/streams/groups.ts";
 import { ID_BYTES, StreamId } from "../../store/types/streams/keys.ts";
+import { type Ranks, StreamProducers } from "../../store/types/streams/producers.ts";
 import type { Stream } from "../../store/types/streams/stream.ts";
 import { ID_PARTS, NodeWriter } from "./stream-payload.ts";
 
@@ -65,12 +67,15 @@ export class StreamWriter {
   /** Released entries and consumers of all streams so far. */
   releasedCount = 0;
   consumerCount = 0;
+  /** Streams so far whose producers the dialect has no place for. */
+  withoutProducersCount = 0;
 
   constructor(parts: StreamWriterParts) {
     this.#parts = parts;
   }
 
   get type(): number {
+    if (this.#parts.dialect.hasProducers) return RdbType.STREAM_4;
     return this.#parts.dialect.hasActiveTimes ? TYPE_WITH_ACTIVE_TIMES : RdbType.STREAM_2;
   }
 
@@ -116,10 +121,48 @@ export class StreamWriter {
       writer.uint64(root.entriesAdded);
       writer.uint64(root.groupCount);
       groupCount = root.groupCount;
+      if (root.producersTop !== 0 && !this.#parts.dialect.hasProducers)
+        this.withoutProducersCount++;
     };
     let name: Buffer | undefined;
     for (let index = 0; index < groupCount; index++) name = yield* this.#group(key, name);
+    if (this.#parts.dialect.hasProducers) yield* this.#producers(key);
     return nodeCount;
+  }
+
+  *#producers(key: Buffer): Steps {
+    const { store, job, writer, outlet } = this.#parts;
+    const open = () => this.#open(key).producers;
+    const visit = (producers: StreamProducers, rank: number): void => {
+      const { name, id } = producers.at(rank);
+      writer.text(name);
+      this.#id(new StreamId(id));
+    };
+    let state = NO_PRODUCERS;
+    let liveFrom!: Buffer;
+    let newest!: Ranks;
+    yield () => {
+      const producers = open();
+      state = producers.state ?? NO_PRODUCERS;
+      liveFrom = StreamProducers.liveFrom(state, store.pipeline.time.timestampAt(store.nowMs));
+      newest = producers.newestNames(liveFrom);
+    };
+    for (const number of [state.seconds, state.namesMax, newest.to - newest.from])
+      writer.uint64(number);
+    for (let rank = newest.from; rank < newest.to; rank++) {
+      let names!: Ranks;
+      yield () => {
+        const producers = open();
+        const { producer } = producers.at(rank);
+        names = producers.namesOf(producer, liveFrom);
+        writer.text(producer);
+        writer.uint64(names.to - names.from);
+      };
+      yield* job.each({ ...names, open, visit }, outlet);
+      if (outlet.isFull) yield* outlet.flush();
+    }
+    writer.uint64(state.added);
+    writer.uint64(state.duplicates);
   }
 
   #open(key: Buffer): Stream {

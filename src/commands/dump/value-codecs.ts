@@ -197,7 +197,16 @@ export function factsOf(store: Store, key: Buffer): ValueFacts | undefined {
   const output = CODECS[type];
   const counts = output.count(store);
   if (counts === undefined) return undefined;
-  return { key, content, output, count: counts.count, expiry, fieldExpiry: counts.fieldExpiry };
+  const hasProducers = type === "stream" && store.stream.root.producersTop !== 0;
+  return {
+    key,
+    content,
+    output,
+    count: counts.count,
+    hasProducers,
+    expiry,
+    fieldExpiry: counts.fieldExpiry,
+  };
 }
 
 /** Returns the row that builds `value`. */

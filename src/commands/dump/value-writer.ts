@@ -54,6 +54,8 @@ export interface ValueFacts {
   readonly expiry: number;
   /** The earliest expiry of a field; 0 if none expires. */
   readonly fieldExpiry: number;
+  /** Whether it is a stream with idempotent producers. */
+  readonly hasProducers?: boolean;
 }
 
 export interface ValueWriterParts {

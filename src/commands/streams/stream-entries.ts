@@ -1,7 +1,7 @@
 /**
  * The commands that add, list and trim entries (https://redis.io/docs/latest/commands/?group=stream).
  *
- * Hot: XADD allocates nothing. The IDs and options below are reused by each command.
+ * Hot: XADD without a producer allocates nothing. The IDs and options below are reused by each command.
  */
 
 import { CommandError } from "../../base/reply-errors.ts";
@@ -22,12 +22,15 @@ import {
   openStream,
   readStream,
 } from "./stream-arguments.ts";
-import { dropProducer } from "./stream-producers.ts";
+import { answerDuplicate, namingOf, rememberEntry } from "./stream-producers.ts";
 import { replyEntries, replyId } from "./stream-replies.ts";
 import { TrimOptions } from "./stream-trimming.ts";
 
 const ID_TOO_SMALL = new CommandError(
   "ERR The ID specified in XADD is equal or smaller than the target stream top item",
+);
+const ONLY_AUTO_IDS = new CommandError(
+  "ERR syntax error, IDMP/IDMPAUTO can be used only with auto-generated IDs",
 );
 
 const id = new StreamId();
@@ -57,23 +60,25 @@ const xadd = (context: CommandContext): void => {
   const isGiven = idAt < request.count && !isWord(request, idAt, "*");
   const form = isGiven ? idFormAt(request, idAt, id) : undefined;
   if (form === "invalid") throw INVALID_ID;
+  const { producerAt } = trim;
+  if (producerAt !== 0 && isGiven && !context.client.isFeed) throw ONLY_AUTO_IDS;
   trim.check(true, context.client.isFeed);
   const strings = request.count - idAt - 1;
   if (strings < 2 || strings % 2 === 1)
     throw new CommandError("ERR wrong number of arguments for 'xadd' command");
   if (form !== undefined && isPlainId(form) && id.isZero)
     throw new CommandError("ERR The ID specified in XADD must be greater than 0-0");
-  if (trim.hasProducer) dropProducer(context);
-  // A source passes on a duplicate, too. It has added no entry for it, and so has left the `*`.
-  const isDuplicate = trim.hasProducer && !isGiven;
   const stream = openStream(context, 1);
-  if (isDuplicate || (!stream.exists && !trim.makesStream)) {
+  if (!stream.exists && !trim.makesStream) {
     reply.nullBulk();
     return;
   }
+  const naming = producerAt === 0 ? undefined : namingOf(context, producerAt, idAt);
+  if (producerAt !== 0 && !isGiven && answerDuplicate(context, naming)) return;
   chooseId(stream.root.lastId, form, store.pipeline.time.timestampAt(store.nowMs));
   stream.entries.add(id, request, idAt + 1);
   if (trim.apply(context) > 0) context.server.keyObserver.note("t", "xtrim");
+  if (naming !== undefined) rememberEntry(context, naming, id);
   stream.save();
   replyId(reply, id);
 };

@@ -20,6 +20,7 @@ import {
   readStream,
   subcommandGroup,
 } from "./stream-arguments.ts";
+import { producerFields } from "./stream-producers.ts";
 import { replyDeliveries, replyEntries, replyEntry, replyId, replyName } from "./stream-replies.ts";
 import { nodeBytesOf, nodeEntriesOf } from "./stream-trimming.ts";
 
@@ -162,6 +163,7 @@ function streamInfo(context: CommandContext): void {
     "max-deleted-entry-id": root.deletedIdMax,
     "entries-added": root.entriesAdded,
     "recorded-first-entry-id": root.firstId,
+    ...producerFields(context),
     ...(request.count > 3 ? fullFields(context, fullCount(request)) : shortFields(context)),
   });
 }

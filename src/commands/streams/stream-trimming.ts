@@ -96,8 +96,8 @@ export class TrimOptions {
   #limit = NO_LIMIT;
   #rule: ReferenceRule | undefined = undefined;
   makesStream = true;
-  /** Whether XADD has IDMP or IDMPAUTO. */
-  hasProducer = false;
+  /** The index of XADD's IDMP or IDMPAUTO, or 0. */
+  producerAt = 0;
 
   /** Returns the index of the first argument that is no option. */
   parse(request: Request, isAdd: boolean): number {
@@ -105,7 +105,7 @@ export class TrimOptions {
     this.#limit = NO_LIMIT;
     this.#rule = undefined;
     this.makesStream = true;
-    this.hasProducer = false;
+    this.producerAt = 0;
     let index = 2;
     while (index < request.count && !isWord(request, index, "*")) {
       const next = this.#parseOption(request, index) ?? this.#parseOfAdd(request, index, isAdd);
@@ -138,7 +138,12 @@ export class TrimOptions {
     }
     const isAuto = isOption(request, index, "idmpauto");
     if (!isAuto && !(index + 2 < request.count && isWord(request, index, "idmp"))) return undefined;
-    this.hasProducer = true;
+    if (this.producerAt !== 0) throw syntaxError("IDMP/IDMPAUTO specified multiple times");
+    if (request.byteLength(index + 1) === 0)
+      throw syntaxError(`${isAuto ? "IDMPAUTO" : "IDMP"} requires a non-empty producer ID`);
+    if (!isAuto && request.byteLength(index + 2) === 0)
+      throw syntaxError("IDMP requires a non-empty idempotent ID");
+    this.producerAt = index;
     return index + (isAuto ? 2 : 3);
   }
 

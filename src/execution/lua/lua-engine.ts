@@ -10,6 +10,7 @@
  */
 import type { Clock } from "../../base/clock.ts";
 import { showProgress } from "../../base/progress.ts";
+import type { RedisRelease } from "../../base/redis-version.ts";
 import type { ReplyWriter } from "../../resp/reply-writer.ts";
 import type { Request } from "../../resp/request.ts";
 import type { LuaRandom } from "./libraries/random.ts";
@@ -67,7 +68,7 @@ export interface LuaEngineOptions {
   readonly random: LuaRandom;
   readonly memoryBytes: number;
   /** Read once, when the engine is made. */
-  readonly release: { readonly isRedis74: boolean };
+  readonly release: RedisRelease;
 }
 
 export class LuaEngine {

@@ -1,8 +1,10 @@
 /** A write command as the rules of key events see it: its request, its reply, and the keys that it has written. */
 import { KEY_BYTES_MAX } from "../../base/record/record.ts";
+import { DATABASE_COUNT_MAX } from "../../base/slots/database.ts";
 import type { EventClass } from "../../config/event-classes.ts";
 import type { ReplyWriter } from "../../resp/reply-writer.ts";
 import type { Request } from "../../resp/request.ts";
+import { valueTypeOf } from "../../store/keyspace/value-types.ts";
 import type { Store } from "../../store/store.ts";
 import { placesOfKeys } from "../table/command-keys.ts";
 import type { CommandSpec } from "../table/command-table.ts";
@@ -43,6 +45,10 @@ export class CommandOutcome {
   readonly #absent: Set<string> | undefined;
   /** The keys that the command has written or deleted, in that order. */
   written: readonly string[] = [];
+  /** The fields that the events of the class `h` name. */
+  fields: readonly string[] = [];
+  /** The type of each key before the command, or undefined; only if `overwritten` or `type_changed` is wanted. */
+  readonly #types: Map<string, string | undefined> | undefined;
 
   /** REQUIRES: the command is about to run. */
   constructor(command: ObservedCommand, spec: CommandSpec, events: KeyEvents) {
@@ -55,6 +61,49 @@ export class CommandOutcome {
       events.wants("n") || events.wants("x")
         ? new Set(keysOfRequest(spec, this.request).filter((key) => !this.exists(key)))
         : undefined;
+    this.#types =
+      events.wants("o") || events.wants("c")
+        ? new Map(keysOfRequest(spec, this.request).map((key) => [key, this.#typeOf(key)]))
+        : undefined;
+    if (this.#types !== undefined && spec.name === "copy")
+      this.#types.set(this.word(2), this.#typeOf(this.word(2), this.databaseOption));
+  }
+
+  /** COPY's option DB; undefined if there is none, or if it names no database. */
+  get databaseOption(): number | undefined {
+    const at = this.findOption(3, "db") + 1;
+    const database = at > 0 && at < this.request.count ? Number(this.word(at)) : -1;
+    return Number.isInteger(database) && database >= 0 && database < DATABASE_COUNT_MAX
+      ? database
+      : undefined;
+  }
+
+  #typeOf(key: string, database = this.#command.store.database): string | undefined {
+    const { store } = this.#command;
+    if (key.length > KEY_BYTES_MAX) return undefined;
+    return store.inDatabase(database, () =>
+      hasKey(store, key) ? valueTypeOf(store.collectionContent).name : undefined,
+    );
+  }
+
+  /** Announces that the key's whole value was replaced, if it had one. */
+  emitOverwrite(key = this.word(1), database?: number): void {
+    if (this.#types === undefined) return;
+    const before = this.#types.get(key);
+    const after = this.#typeOf(key, database);
+    this.#types.set(key, after);
+    if (before === undefined || after === undefined) return;
+    this.emit("o", "overwritten", key, database);
+    if (after !== before) this.emit("c", "type_changed", key, database);
+  }
+
+  /** Announces an event of a hash whose request has pairs of a field and a value. */
+  emitForPairs(name: string): void {
+    if (this.#events.wantsFields)
+      this.fields = Array.from({ length: this.request.count / 2 - 1 }, (_, at) =>
+        this.word(2 + 2 * at),
+      );
+    this.emit("h", name);
   }
 
   get hasWritten(): boolean {
@@ -87,6 +136,7 @@ export class CommandOutcome {
       name,
       key,
       database: database ?? this.#command.store.database,
+      fields: eventClass === "h" ? this.fields : undefined,
     });
   }
 

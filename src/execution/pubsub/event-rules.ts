@@ -36,7 +36,10 @@ function removal(eventClass: EventClass, name: string): EventRule {
 
 /** The command stores a result and answers its size. An empty result deletes the key. */
 function stored(eventClass: EventClass, name: string): EventRule {
-  return (command) => (command.count > 0 ? written(eventClass, name) : deletion)(command);
+  return (command) => {
+    for (const key of command.written) command.emitOverwrite(key);
+    (command.count > 0 ? written(eventClass, name) : deletion)(command);
+  };
 }
 
 const deletion = written("g", "del");
@@ -52,6 +55,7 @@ function hasExpiryOption(command: CommandOutcome, first: number): boolean {
 
 function set(command: CommandOutcome): void {
   if (!command.hasWritten) return;
+  command.emitOverwrite();
   command.emit("$", "set");
   if (hasExpiryOption(command, 3)) command.emit("g", "expire");
 }
@@ -61,19 +65,24 @@ function setSeveralWithExpiry(command: CommandOutcome): void {
   const end = 2 + 2 * Number(command.word(1));
   const expires = hasExpiryOption(command, end);
   for (let at = 2; at < end; at += 2) {
+    command.emitOverwrite(command.word(at));
     if (expires) command.emit("g", "expire", command.word(at));
     command.emit("$", "set", command.word(at));
   }
 }
 
 function setWithExpiry(command: CommandOutcome): void {
+  command.emitOverwrite();
   command.emit("$", "set");
   command.emit("g", "expire");
 }
 
 function setSeveral(command: CommandOutcome): void {
   if (!command.hasWritten) return;
-  for (let at = 1; at < command.request.count; at += 2) command.emit("$", "set", command.word(at));
+  for (let at = 1; at < command.request.count; at += 2) {
+    command.emitOverwrite(command.word(at));
+    command.emit("$", "set", command.word(at));
+  }
 }
 
 function emitExpiry(command: CommandOutcome): void {
@@ -95,6 +104,7 @@ function rename(command: CommandOutcome): void {
   command.emit("n", "new", command.word(2));
   command.emit("g", "rename_from");
   command.emit("g", "rename_to", command.word(2));
+  command.emitOverwrite(command.word(2));
 }
 
 function move(command: CommandOutcome): void {
@@ -107,10 +117,10 @@ function move(command: CommandOutcome): void {
 
 function copy(command: CommandOutcome): void {
   if (command.count === 0) return;
-  const option = command.findOption(3, "db");
-  const database = option < 0 ? undefined : Number(command.word(option + 1));
+  const database = command.databaseOption;
   command.emit("n", "new", command.word(2), database);
   command.emit("g", "copy_to", command.word(2), database);
+  command.emitOverwrite(command.word(2), database);
 }
 
 function restore(command: CommandOutcome): void {
@@ -120,6 +130,7 @@ function restore(command: CommandOutcome): void {
   }
   command.emit("n", "new");
   command.emit("g", "restore");
+  command.emitOverwrite();
 }
 
 function trimList(command: CommandOutcome): void {
@@ -209,10 +220,11 @@ const RULES: readonly (readonly [commands: string, rule: EventRule])[] = [
   ["pfadd", counted("$", "pfadd")],
   ["pfmerge", always("$", "pfadd")],
 
-  ["hset hmset", always("h", "hset")],
-  ["hsetnx hsetex", counted("h", "hset")],
-  ["hincrby", always("h", "hincrby")],
-  ["hincrbyfloat", always("h", "hincrbyfloat")],
+  ["hset hmset", (command) => command.emitForPairs("hset")],
+  ["hsetnx", (command) => command.count > 0 && command.emitForPairs("hset")],
+  ["hsetex", counted("h", "hset")],
+  ["hincrby", (command) => command.emitForPairs("hincrby")],
+  ["hincrbyfloat", (command) => command.emitForPairs("hincrbyfloat")],
   ["hdel", removal("h", "hdel")],
   ["hexpire hpexpire hexpireat hpexpireat hpersist hgetex hgetdel", none],
 

@@ -10,12 +10,23 @@ import { type Broker, NOTICE_BYTES, type Publication } from "./broker.ts";
 
 const KEYSPACE = eventBit("K");
 const KEYEVENT = eventBit("E");
+const SUBKEYSPACE = eventBit("S");
+const SUBKEYEVENT = eventBit("T");
+const SUBKEY_ITEM = eventBit("I");
+const SUBKEYSPACE_EVENT = eventBit("V");
+const FIELD_CHANNELS = SUBKEYSPACE | SUBKEYEVENT | SUBKEY_ITEM | SUBKEYSPACE_EVENT;
+/** Memory for a field of a waiting event, beside its name. An estimate. */
+const FIELD_BYTES = 32;
+
+const withLength = (text: string): string => `${text.length}:${text}`;
 
 export interface KeyEvent {
   readonly eventClass: EventClass;
   readonly name: string;
   readonly key: string;
   readonly database: number;
+  /** The fields of a hash that the event concerns, if they are wanted. */
+  readonly fields?: readonly string[] | undefined;
 }
 
 /** The other nodes of a cluster. */
@@ -66,7 +77,7 @@ export class KeyEvents {
   }
 
   get isOn(): boolean {
-    return this.#has(KEYSPACE | KEYEVENT);
+    return this.#has(KEYSPACE | KEYEVENT | FIELD_CHANNELS);
   }
 
   /** Whether an event could reach a subscriber. */
@@ -76,6 +87,10 @@ export class KeyEvents {
 
   wants(eventClass: EventClass): boolean {
     return this.#has(eventBit(eventClass)) && this.isHeard;
+  }
+
+  get wantsFields(): boolean {
+    return this.#has(FIELD_CHANNELS) && this.wants("h");
   }
 
   /** Runs a part of a command. It leaves out the events whose names are in `staged`, and adds the others. */
@@ -91,12 +106,21 @@ export class KeyEvents {
   /** Adds an event to the open unit. */
   stage(event: KeyEvent): void {
     countWork(1);
-    if (!this.wants(event.eventClass) || this.#staged?.has(event.name) === true) return;
+    if (!this.wants(event.eventClass)) return;
+    const isRepeat = this.#staged?.has(event.name) === true;
+    const { key, fields = [] } = event;
+    if (isRepeat && fields.length === 0) return;
     this.#staged?.add(event.name);
     const notice = {
-      bytes: NOTICE_BYTES + event.key.length,
+      bytes: fields.reduce(
+        (sum, { length }) => sum + FIELD_BYTES + length,
+        NOTICE_BYTES + key.length,
+      ),
       isSentInDoubt: false,
-      send: () => this.#send(event),
+      send: () => {
+        if (!isRepeat) this.#send(event);
+        if (fields.length > 0) this.#sendFields(event, fields);
+      },
     };
     this.#broker.stage((tag) => this.#broker.sendAfter(tag, notice));
   }
@@ -110,6 +134,21 @@ export class KeyEvents {
     const bit = eventBit(eventClass);
     if (this.#has(KEYSPACE)) this.#publish(bit | KEYSPACE, `__keyspace@${database}__:${key}`, name);
     if (this.#has(KEYEVENT)) this.#publish(bit | KEYEVENT, `__keyevent@${database}__:${name}`, key);
+  }
+
+  /** https://redis.io/docs/latest/develop/pubsub/subkeyspace-notifications/ */
+  #sendFields({ eventClass, name, key, database }: KeyEvent, fields: readonly string[]): void {
+    const send = (bit: number, kind: string, subject: string, payload: string): void => {
+      countWork(1);
+      if (this.#has(bit))
+        this.#publish(eventBit(eventClass) | bit, `__${kind}@${database}__:${subject}`, payload);
+    };
+    const list = fields.map(withLength).join(",");
+    send(SUBKEYSPACE, "subkeyspace", key, `${name}|${list}`);
+    send(SUBKEYEVENT, "subkeyevent", name, `${withLength(key)}|${list}`);
+    if (this.#has(SUBKEY_ITEM) && !key.includes("\n"))
+      for (const field of fields) send(SUBKEY_ITEM, "subkeyspaceitem", `${key}\n${field}`, name);
+    send(SUBKEYSPACE_EVENT, "subkeyspaceevent", `${name}|${key}`, list);
   }
 
   #publish(bits: number, channel: string, payload: string): void {

@@ -8,6 +8,7 @@
 
 import { counted } from "../../base/progress.ts";
 import type { EventClass } from "../../config/event-classes.ts";
+import type { Request } from "../../resp/request.ts";
 import type { Store } from "../../store/store.ts";
 import type { StoreEvent, StoreObserver } from "../../store/write-hooks.ts";
 import type { Client } from "../client.ts";
@@ -41,6 +42,8 @@ export class KeyObserver implements StoreObserver {
   #written: string[] = [];
   /** The events that the running handler has noted. */
   #notes: KeyEvent[] = [];
+  /** The fields of a hash that the running handler has noted. */
+  #fields: string[] = [];
   /** The observations of a command's earlier slices. */
   readonly #ofPaused = new WeakMap<
     object,
@@ -73,6 +76,7 @@ export class KeyObserver implements StoreObserver {
       events.stage({ eventClass: "m", name: "keymiss", key, database });
     const start = command.reply.length;
     if (this.#notes.length > 0) this.#notes = [];
+    if (this.#fields.length > 0) this.#fields = [];
     if (earlier !== undefined) this.#written = earlier.written;
     let written: string[];
     try {
@@ -91,6 +95,7 @@ export class KeyObserver implements StoreObserver {
     if (outcome === undefined) return;
     outcome.replyStart = start;
     outcome.written = written;
+    outcome.fields = this.#fields;
     rule!(outcome);
     for (const event of this.#notes) events.stage(event);
   }
@@ -99,16 +104,36 @@ export class KeyObserver implements StoreObserver {
   note(eventClass: EventClass, name: string): void {
     if (!this.isOn) return;
     const { selectedKey: key, database } = this.#parts.store();
-    this.#notes.push({ eventClass, name, key, database });
+    this.#notes.push({
+      eventClass,
+      name,
+      key,
+      database,
+      fields: eventClass === "h" ? this.#fields : undefined,
+    });
+  }
+
+  get wantsFields(): boolean {
+    return this.isOn && this.#parts.events.wantsFields;
+  }
+
+  /** Adds the field in argument `index` to the command's events of the class `h`. */
+  noteField(request: Request, index: number): void {
+    if (this.wantsFields) this.#fields.push(request.latin1(index));
+  }
+
+  /** Called by a command that has written only statistics: they cause no event and no invalidation. */
+  ignoreWrites(): void {
+    this.#written.length = 0;
   }
 
   onWrite(key: string): void {
     this.#written.push(key);
   }
 
-  onEvent(name: StoreEvent, key: string, database: number): void {
+  onEvent(name: StoreEvent, key: string, database: number, fields?: readonly string[]): void {
     const { events, tracking } = this.#parts;
-    events.stage({ eventClass: STORE_EVENTS[name], name, key, database });
+    events.stage({ eventClass: STORE_EVENTS[name], name, key, database, fields });
     // The last write was the store's, and not the command's.
     if (this.#written.at(-1) === key) this.#written.pop();
     tracking.stageWrites([key], undefined);

@@ -95,6 +95,7 @@ class RdbExport {
   #unselectedCount = 0;
   #releasedCount = 0;
   #consumerCount = 0;
+  #withoutProducersCount = 0;
   #hasVectorSets = false;
   #hasDocuments = false;
   #hasFilters = false;
@@ -243,6 +244,7 @@ class RdbExport {
     } while (page.next !== 0);
     this.#releasedCount += values?.streams.releasedCount ?? 0;
     this.#consumerCount += values?.streams.consumerCount ?? 0;
+    this.#withoutProducersCount += values?.streams.withoutProducersCount ?? 0;
   }
 
   /** REQUIRES: the database is selected. */
@@ -329,6 +331,10 @@ class RdbExport {
     if (this.#releasedCount > 0)
       note(
         `${this.#releasedCount} pending entries had no consumer, and now belong to '${RELEASED_CONSUMER}': XAUTOCLAIM takes them`,
+      );
+    if (this.#withoutProducersCount > 0)
+      note(
+        `${this.#withoutProducersCount} streams lose the IDs and settings of XADD IDMP: --for redis-8.6 keeps them`,
       );
     if (this.#consumerCount > 0 && !dialect.hasActiveTimes)
       note(

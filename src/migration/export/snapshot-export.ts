@@ -135,7 +135,8 @@ class SnapshotExport {
 
   async run(snapshot: string, isFunctionsOnly: boolean): Promise<void> {
     await this.#takeSnapshot(snapshot);
-    const dialect = this.#server.config.isRedis74 ? "redis-7.4" : "redis-7.0";
+    const release = this.#server.config.get("redis-compatibility");
+    const dialect = `redis-${release === "8" ? "8.6" : release}`;
     const flags = ["--for-sync", "--quiet", "--for", dialect, "--scratch", snapshot];
     if (isFunctionsOnly) flags.push("--functions-only");
     const child = startChild(["export", ...flags, "--", snapshot, "-"]);

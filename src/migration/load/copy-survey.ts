@@ -214,6 +214,9 @@ export class ValueSurvey {
       const bytes = bytesOfStrings(part.strings);
       this.noteLength(bytes);
       this.#ordered.add(ENTRY_BYTES, bytes);
+    } else if (part.kind === "named") {
+      // Three items of the tree of producers hold it.
+      this.#ordered.add(3 * ENTRY_BYTES, 3 * (part.producer.length + part.name.length));
     } else if (part.kind === "noted") {
       this.#notedBytes += part.bytes;
       this.needsTrial ||= this.#notedBytes > this.#memoryBytes;

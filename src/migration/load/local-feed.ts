@@ -82,7 +82,7 @@ export class LoadLog {
     if (obstacles.skippedKeys !== undefined)
       log.warn({}, `keys left out by import-skip: ${obstacles.skippedKeys}`);
     if (droppedProducerIds > 0)
-      log.warn({ count: droppedProducerIds }, "left out the IDs that XADD IDMP has remembered");
+      log.warn({ count: droppedProducerIds }, "left out IDs of XADD IDMP that are too long");
     if (rdbVersion > RDB_VERSION && !context.config.isRedis74) log.warn({}, NEWER_SOURCE_HINT);
     const ms = Math.round(context.clock.monotonicMs() - this.#startMs);
     log.info({ ...this.#counts(), expiredKeys, ms }, "imported");

@@ -23,7 +23,7 @@ function isSoundRoot(value: Uint8Array): boolean {
   if (value.length > root.bytes.length || !isItemPage(viewOf(value), TAIL_OFFSET)) return false;
   root.load(value, 0, value.length);
   const { tail, count, entriesTop, groupsTop } = root;
-  const links = [entriesTop, groupsTop, root.free, root.garbage];
+  const links = [entriesTop, groupsTop, root.producersTop, root.free, root.garbage];
   tail.collectLinks(0, tail.count, links);
   return (
     links.every((number) => number >= 0 && number <= root.given) &&
@@ -76,7 +76,10 @@ export class StreamTally {
   addRoot(value: Uint8Array): void {
     if (!isSoundRoot(value)) return;
     this.#addLinks(root.tail);
-    this.addRootLinks([root.entriesTop, root.groupsTop, root.free, root.garbage], root.pageBytes);
+    this.addRootLinks(
+      [root.entriesTop, root.groupsTop, root.producersTop, root.free, root.garbage],
+      root.pageBytes,
+    );
   }
 
   protected addRootLinks(links: readonly number[], pageBytes: number): void {

@@ -16,6 +16,8 @@ const NO_HASH = -1;
 
 export abstract class KeyUses {
   readonly sketch: UseSketch;
+  /** False for the policies that go by the last modification. */
+  countsReads = true;
   #isCounting = false;
   #lastHash = NO_HASH;
 
@@ -29,7 +31,7 @@ export abstract class KeyUses {
 
   /** Called before each command. Says whether its lookups count as uses; writes always do. */
   begin(isCounting: boolean): void {
-    this.#isCounting = isCounting;
+    this.#isCounting = isCounting && this.countsReads;
     this.#lastHash = NO_HASH;
   }
 

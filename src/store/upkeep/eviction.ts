@@ -189,7 +189,10 @@ export class Eviction {
     }
     if (!this.#hasPolicy) return undefined;
     if (!policy.endsWith("lfu"))
-      return uses instanceof RecentUses ? uses : new RecentUses(sketchBytes, this.#second);
+      return Object.assign(
+        uses instanceof RecentUses ? uses : new RecentUses(sketchBytes, this.#second),
+        { countsReads: !policy.endsWith("lrm") },
+      );
     return Object.assign(uses instanceof FrequentUses ? uses : new FrequentUses(sketchBytes), {
       logFactor,
       decayMinutes,
@@ -289,7 +292,7 @@ export class Eviction {
     const isVolatile = policy.startsWith("volatile");
     if (isVolatile && lsm.tables.every((table) => table.expiringCount === 0)) return false;
     const unranked = policy === "volatile-ttl" ? "expiry" : "chance";
-    const by = /-l[rf]u$/.test(policy) ? this.#store.uses!.sketch : unranked;
+    const by = /-(lru|lfu|lrm)$/.test(policy) ? this.#store.uses!.sketch : unranked;
     const ranking: Ranking = { by, isVolatile, salt: ++this.#rounds };
     const share = Math.max(SHARE_MIN, 1 / (Math.max(1, samples) + 1));
     let evicted = 0;

@@ -7,6 +7,7 @@
 
 import { missingCase } from "../../base/assert.ts";
 import { keySlotOf, type SlotHash } from "../../base/slots/slot.ts";
+import { type NamedEntry, NO_PRODUCERS } from "../../base/stream-producers.ts";
 import { TEMPORARY_PREFIX } from "../../base/temporary-keys.ts";
 import { formatDouble } from "../../base/text/double.ts";
 import { encodeElement, encodeShape } from "../../base/vectors/set-shape.ts";
@@ -76,6 +77,8 @@ interface Group {
 export class StreamOutline {
   readonly #groups: Group[] = [];
   #state: PartOf<"state"> | undefined = undefined;
+  readonly #names: NamedEntry[] = [];
+  #producers = NO_PRODUCERS;
   #firstId: Buffer | undefined = undefined;
 
   /** Takes the stream's parts in their order. */
@@ -83,6 +86,8 @@ export class StreamOutline {
     const group = this.#groups.at(-1)!;
     if (part.kind === "entry") this.#firstId ??= part.id;
     else if (part.kind === "state") this.#state = part;
+    else if (part.kind === "named") this.#names.push(part);
+    else if (part.kind === "producers") this.#producers = part.state;
     else if (part.kind === "group")
       this.#groups.push({ part, consumers: [], released: [], deliveries: [] });
     else if (part.kind === "consumer") group.consumers.push({ part, ids: [] });
@@ -92,15 +97,14 @@ export class StreamOutline {
     }
   }
 
-  /** Returns the payload of a stream that has these groups, and never had an entry (rdb/rdb-stream.ts). */
+  /** Returns the payload of a stream that has these groups and producers, and never had an entry (rdb/rdb-stream.ts). */
   payload(): Buffer {
     const writer = new RdbWriter(RdbType.STREAM_5, Number.MAX_SAFE_INTEGER);
     // Nodes, length, three IDs, entries added.
     writer.raw(Buffer.alloc(9));
     writer.length(this.#groups.length);
     for (const group of this.#groups) this.#writeGroup(writer, group);
-    // No producers.
-    writer.raw(Buffer.alloc(5));
+    this.#writeProducers(writer);
     writer.raw(Uint8Array.of(STREAM_VERSION, 0));
     return Buffer.concat([writer.bytes, checksumBytes(crc64(writer.bytes))]);
   }
@@ -116,6 +120,22 @@ export class StreamOutline {
       "MAXDELETEDID",
       streamIdText(deletedIdMax),
     ];
+  }
+
+  #writeProducers(writer: RdbWriter): void {
+    const { seconds, namesMax, added, duplicates } = this.#producers;
+    const byProducer = Map.groupBy(this.#names, ({ producer }) => producer);
+    for (const number of [seconds, namesMax, byProducer.size]) writer.uint64(number);
+    for (const [producer, names] of byProducer) {
+      writer.text(producer);
+      writer.uint64(names.length);
+      for (const { name, id } of names) {
+        writer.text(name);
+        for (const at of [0, 8]) writer.uint64(id.readBigUInt64BE(at));
+      }
+    }
+    writer.uint64(added);
+    writer.uint64(duplicates);
   }
 
   #writeGroup(writer: RdbWriter, { part, consumers, released, deliveries }: Group): void {

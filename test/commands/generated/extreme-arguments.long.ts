@@ -20,7 +20,6 @@ const NOT_IN_SCRIPTS = COMMANDS.filter(
   (spec) => spec.hasKeys && spec.has(FLAG_NOSCRIPT) && !spec.has(FLAG_PUBSUB),
 ).map(({ name }) => name);
 const NEEDS_LFU = "object|freq";
-const ONLY_FOR_FEEDS = ["xcfgset", "xidmprecord"];
 
 const cleanUps: (() => unknown)[] = [];
 
@@ -56,11 +55,7 @@ test.each(Object.keys(ROUTES))(
       log: () => server.output.slice(-LOG_CHARACTERS),
     }));
     await run.runCommandsOnKeys();
-    const refused = [
-      NEEDS_LFU,
-      ...ONLY_FOR_FEEDS,
-      ...(name === "in a script" ? NOT_IN_SCRIPTS : []),
-    ];
+    const refused = [NEEDS_LFU, ...(name === "in a script" ? NOT_IN_SCRIPTS : [])];
     expect(run.neverRight).toEqual(refused.sort());
     await restart();
     await run.runOtherCommands();
@@ -95,7 +90,7 @@ test(
       log: () => cluster.nodes.map(({ output }) => output.slice(-LOG_CHARACTERS)).join("\n"),
     }));
     await run.runCommandsOnKeys();
-    expect(run.neverRight).toEqual(["move", NEEDS_LFU, ...ONLY_FOR_FEEDS]);
+    expect(run.neverRight).toEqual(["move", NEEDS_LFU]);
     await run.runOtherCommands();
     for (const node of cluster.nodes) await node.kill();
     for (const node of cluster.nodes) await expectClean(node.directory);

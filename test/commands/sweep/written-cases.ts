@@ -67,6 +67,8 @@ const CASES = [
     "xtrim large:stream maxlen 2 delref",
     "xtrim large:stream maxlen 2 acked",
     "xsetid small:stream 9-0",
+    "xcfgset small:stream idmp-maxsize 5",
+    "xidmprecord small:stream p i 1-0",
   ],
   ...["json.set new $ [«#,»1]", 'json.set new $ {«"m#":1,»"a":1}', "json.get large:json $..*"],
   ...[
@@ -108,17 +110,7 @@ export const LEFT_OUT: Readonly<Record<string, readonly string[]>> = {
     ...["shutdown", "failover", "quit", "debug", "client|kill", "client|pause", "monitor"],
   ],
   "connects to another server, or is part of an import": [
-    ...[
-      "migrate",
-      "replicaof",
-      "slaveof",
-      "sync",
-      "psync",
-      "replconf",
-      "feed",
-      "xcfgset",
-      "xidmprecord",
-    ],
+    ...["migrate", "replicaof", "slaveof", "sync", "psync", "replconf", "feed"],
   ],
   "changes the topology, or needs a sharded cluster": ["cluster", "asking"],
   "is a question between nodes, for a command that has cases": [

@@ -173,12 +173,10 @@ test.each([21, 26, 27])(
   "a stream of type %d keeps active times and released entries",
   async (type) => {
     const { report } = await dkv.load(rdbOf(MAGIC, keyOf(type, "k", streamOf(type)), text("z")));
-    expect([report.droppedProducerIds, report.releasedEntries]).toEqual([
-      type > 21 ? 2 : 0,
-      type === 27 ? 1 : 0,
-    ]);
+    expect([report.droppedProducerIds, report.releasedEntries]).toEqual([0, type === 27 ? 1 : 0]);
     const loaded = await dkv.ask("XINFO", "STREAM", "k", "FULL");
     const shown = JSON.stringify(loaded);
+    expect(/"idmp-duration",60,.*"iids-added",2,/.test(shown)).toBe(type > 21);
     expect(shown).toContain('"seen-time",2000,"active-time",1500');
     expect(shown).toContain(`[["1-0","c",1500,1]${type === 27 ? ',["2-0","",0,3]' : ""}]`);
     expect(await restore(type, streamOf(type), 14)).toBe("OK");

@@ -138,6 +138,16 @@ const OF_DATA = {
   "zset-max-listpack-value": encoding("2", "ZADD e 1 abc", "skiplist"),
   "list-max-listpack-size": encoding("2", "RPUSH e a b c", "quicklist"),
   "hll-sparse-max-bytes": answers("0", "PFADD visits a; STRLEN visits", "12304"),
+  "stream-idmp-duration": answers(
+    "77",
+    "XADD timed IDMP p i * a 1; XINFO STREAM timed",
+    /idmp-duration\W+77/,
+  ),
+  "stream-idmp-maxsize": answers(
+    "7",
+    "XADD sized IDMP p i * a 1; XINFO STREAM sized",
+    /idmp-maxsize\W+7/,
+  ),
   "stream-node-max-entries": answers(
     "4",
     `${repeated(10, () => "XADD short * a 1", ";")}; XTRIM short MAXLEN ~ 5`,

@@ -35,7 +35,6 @@ export const EXCEPTIONS: Readonly<Record<string, readonly string[]>> = {
   "acts on another server, which no log records": ["migrate", "replicaof", "slaveof"],
   "is never forwarded": ["feed|open", "feed|mark", "feed|release", "feed|close"],
   "is a request of one node to another": ["ft._write", "cluster|functions"],
-  "is always refused": ["xcfgset", "xidmprecord"],
 };
 
 const INDEX = "ft.create K prefix 1 K schema f tag";
@@ -55,6 +54,7 @@ const WRITTEN: readonly string[] = [
     (start) => `${start} fields 1 m3`,
   ),
   ...["sadd K new", "srem K m1 m2 m3 > spop K", "zadd K 9 new", "del K > bf.reserve K 0.01 10"],
+  ...["xcfgset K idmp-maxsize 5", "xidmprecord K p i 1-0"],
   ...["xclaim K g other 0 1-0", "xautoclaim K g other 0 0", "xgroup createconsumer K g other"],
   ...["json.arrappend K $.list 1", "json.arrinsert K $.list 0 1", "json.arrpop K $.list"],
   ...["json.arrtrim K $.list 1 2", "json.nummultby K $.number 3", "json.numpowby K $.number 3"],

@@ -81,6 +81,20 @@ test.each(["allkeys-lru", "volatile-lru", "allkeys-lfu", "volatile-lfu"])(
   },
 );
 
+test.each(["allkeys-lrm", "volatile-lrm"])(
+  "%s keeps written keys rather than read ones",
+  async (policy) => {
+    const [written, read] = [names("written", 200), names("read", 850)];
+    await write(read, "EX", "9000");
+    await configure("maxmemory-policy", policy);
+    await write(written, "EX", "9000");
+    await client.mget(read);
+    await shrink();
+    expect(await client.exists(written)).toBe(written.length);
+    expect(await client.exists(read)).toBeWithin(375, 750);
+  },
+);
+
 test("volatile-ttl evicts the keys that expire first", async () => {
   const kept = [names("late", 150), names("lasting", 150)];
   await write(kept[0]!, "EX", "9000");

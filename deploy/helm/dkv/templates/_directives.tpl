@@ -130,6 +130,9 @@ s3-authority: [{{ quote .Values.backup.s3.caSecret }}, ca.crt]
 cluster-spread-wait 60000
 {{- end }}
 {{- range $name, $value := .Values.config }}
+{{- if and (eq $name "redis-compatibility") (eq (toString $value) "auto") }}
+{{- $value = include "dkv.compatibility" $ }}
+{{- end }}
 {{- range kindIs "slice" $value | ternary $value (list $value) }}
 {{- if not (kindIs "invalid" .) }}
 {{ $name }} {{ include "dkv.word" . }}

@@ -28,6 +28,7 @@ const SETTINGS = {
   keepsBuffer: { index: 6, initial: 1, words: SWITCH },
   encodesInvalid: { index: 7, initial: 0, words: [...SWITCH, "null"] },
   decodesInvalid: { index: 8, initial: 1, words: SWITCH },
+  marksArrays: { index: 9, initial: 0, words: SWITCH },
 } satisfies Record<string, Setting>;
 /** Nesting ends here whatever the settings say, well before the stack of JavaScript does. */
 const DEPTH_MAX = 2500;
@@ -97,7 +98,9 @@ function decode(lua: LuaState): number {
   if (lua.lengthOf(text) >= 2 && (lua.bytes[start] === 0 || lua.bytes[start + 1] === 0))
     throw new LuaFailure("JSON parser does not support UTF-16 or UTF-32");
   const depthMax = Math.min(DEPTH_MAX, get(lua, SETTINGS.decodeDepth));
-  new JsonDecoder(lua, start, depthMax, get(lua, SETTINGS.decodesInvalid) === 1).decode(lua.push());
+  const isLenient = get(lua, SETTINGS.decodesInvalid) === 1;
+  const marksArrays = get(lua, SETTINGS.marksArrays) === 1;
+  new JsonDecoder(lua, start, depthMax, isLenient, marksArrays).decode(lua.push());
   return 1;
 }
 
@@ -115,6 +118,7 @@ const FUNCTIONS: Readonly<Record<string, HostFunction>> = {
   encode_keep_buffer: configure(SETTINGS.keepsBuffer),
   encode_invalid_numbers: configure(SETTINGS.encodesInvalid),
   decode_invalid_numbers: configure(SETTINGS.decodesInvalid),
+  decode_array_with_array_mt: configure(SETTINGS.marksArrays),
   new: pushCjson,
 };
 

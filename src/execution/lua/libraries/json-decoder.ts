@@ -5,10 +5,10 @@
  */
 
 import { countOffset, countWork } from "../../../base/progress.ts";
-import { Cell, LuaType } from "../lua-layout.ts";
+import { Cell, LuaType, TABLE_METATABLE } from "../lua-layout.ts";
 import { readShortNumber } from "../lua-numbers.ts";
 import { LuaFailure, type LuaState } from "../lua-state.ts";
-import { JsonByte } from "./json-encoder.ts";
+import { ARRAY_MARK, JsonByte } from "./json-encoder.ts";
 
 const PUNCTUATION = new Map([
   ["{", "T_OBJ_BEGIN"],
@@ -39,16 +39,24 @@ export class JsonDecoder {
   readonly #depthMax: number;
   /** Whether NaN, infinity and hexadecimal numbers are accepted. */
   readonly #isLenient: boolean;
+  readonly #marksArrays: boolean;
   #at: number;
   /** Where the last token begins, or its mistake. */
   #tokenAt = 0;
 
-  constructor(lua: LuaState, start: number, depthMax: number, isLenient: boolean) {
+  constructor(
+    lua: LuaState,
+    start: number,
+    depthMax: number,
+    isLenient: boolean,
+    marksArrays: boolean,
+  ) {
     this.#lua = lua;
     this.#start = start;
     this.#at = start;
     this.#depthMax = depthMax;
     this.#isLenient = isLenient;
+    this.#marksArrays = marksArrays;
   }
 
   decode(target: number): void {
@@ -92,8 +100,18 @@ export class JsonDecoder {
     }
   }
 
+  #markAsArray(table: number): void {
+    const lua = this.#lua;
+    const mark = lua.constant(ARRAY_MARK);
+    const metatable = lua.setTable(Cell.VALUE, 0, 1);
+    lua.setBoolean(lua.placeField(metatable, mark), true);
+    lua.setReadOnly(metatable, true);
+    lua.setWord(table + TABLE_METATABLE, metatable);
+  }
+
   #array(table: number, depth: number): void {
     const lua = this.#lua;
+    if (this.#marksArrays) this.#markAsArray(table);
     let token = this.#next();
     if (token === "T_ARR_END") return;
     for (let index = 1; ; index++, token = this.#next()) {

@@ -1,7 +1,7 @@
 /** cjson.encode: appends a Lua value to the scratch memory as JSON. Bytes above 127 pass unchanged. */
 
 import { countOffset, countWork } from "../../../base/progress.ts";
-import { LuaType } from "../lua-layout.ts";
+import { LuaType, TABLE_METATABLE } from "../lua-layout.ts";
 import { appendNumber } from "../lua-numbers.ts";
 import { LuaFailure, type LuaState, typeName } from "../lua-state.ts";
 
@@ -16,6 +16,9 @@ export interface JsonEncoding {
   /** For NaN and infinity: "off" is an error, "on" writes them, "null" writes null. */
   readonly invalidNumbers: string;
 }
+
+/** A table whose metatable has this field is an array, also if it is empty. */
+export const ARRAY_MARK = "__is_cjson_array";
 
 export const JsonByte = {
   QUOTE: 0x22,
@@ -107,13 +110,34 @@ export class JsonEncoder {
     return 0;
   }
 
+  /** Returns undefined if the table is not marked as an array. */
+  #markedLength(table: number): number | undefined {
+    const lua = this.#lua;
+    const metatable = lua.word(table + TABLE_METATABLE);
+    if (metatable === 0) return undefined;
+    // Making a string to look it up would overwrite the scratch memory.
+    const isMark = (key: number) => lua.typeOf(key) === LuaType.STRING && lua.textOf(key) === ARRAY_MARK;
+    let at = lua.next(metatable, -1);
+    for (; at >= 0 && !isMark(lua.keyAt(metatable, at)); at = lua.next(metatable, at)) countWork(1);
+    if (at < 0) return undefined;
+    const mark = lua.valueAt(metatable, at);
+    if (lua.typeOf(mark) === LuaType.BOOLEAN && lua.word(mark) === 0)
+      return undefined;
+    // Like Lua's `#`, this finds an element that nil follows.
+    let length = 0;
+    while (lua.typeOf(lua.element(table, length + 1)) !== LuaType.NIL) countOffset(length++);
+    return length;
+  }
+
   #table(table: number, depth: number): void {
     const lua = this.#lua;
     if (depth > this.#options.depthMax)
       throw new LuaFailure(`Cannot serialise, excessive nesting (${depth})`);
-    const length = this.#arrayLength(table);
+    const marked = this.#markedLength(table);
+    const length = marked ?? this.#arrayLength(table);
     if (length <= 0) {
-      this.#object(table, depth);
+      if (marked === 0) lua.appendText("[]");
+      else this.#object(table, depth);
       return;
     }
     for (let index = 1; index <= length; index++) {

@@ -85,7 +85,9 @@ export interface CollectionParts {
   /** Called before a command hides fields that have expired, the last one at `expiry`. */
   noteExpired(expiry: number): void;
   /** Announces a key event of the selected key. */
-  announce(event: "hexpired" | "del"): void;
+  announce(event: "hexpired" | "del", fields?: readonly string[]): void;
+  /** Whether such an event has to name its fields. */
+  wantsFields?(): boolean;
   /** Has sweep() called for the selected key in later turns, until it returns false. */
   startSweep(version: number): void;
 }

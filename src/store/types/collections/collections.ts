@@ -34,6 +34,8 @@ const KEPT_MAX = 8;
 
 /** A unit removes expired fields until it has written so much. */
 const EXPIRING_BYTES_MAX = 32 * 1024;
+/** A hash whose fields have all expired goes in one step, and its event names so many. */
+const ANNOUNCED_FIELDS_MAX = 4096;
 const EXPIRING_FIELDS_MAX = 256;
 
 /** What collections need of the store. */
@@ -168,6 +170,9 @@ export class Collections {
     this.release();
     const hash = this.hash();
     const { expiredCount } = hash;
+    const fields = this.#parts.wantsFields?.()
+      ? hash.expiredNames(hash.exists ? EXPIRING_FIELDS_MAX : ANNOUNCED_FIELDS_MAX)
+      : undefined;
     let removed = 0;
     for (; hash.exists && hash.expiredCount > 0; removed++) {
       if (removed === EXPIRING_FIELDS_MAX || records.unitBytes > EXPIRING_BYTES_MAX) break;
@@ -179,7 +184,7 @@ export class Collections {
     const gone = hash.exists ? removed : expiredCount;
     this.expiredFields += gone;
     records.addUndo(() => (this.expiredFields -= gone));
-    if (removed > 0 || !hash.exists) this.#parts.announce("hexpired");
+    if (removed > 0 || !hash.exists) this.#parts.announce("hexpired", fields?.slice(0, gone));
     if (!hash.exists) this.#parts.announce("del");
     return hash.exists && hash.expiredCount > 0;
   }

@@ -5,7 +5,7 @@
  *
  * Hot: select and put allocate nothing unless a string is long.
  */
-import { copyBytes } from "../../../base/bytes/bytes.ts";
+import { copyBytes, latin1Of } from "../../../base/bytes/bytes.ts";
 import { type CollectionParts, LONG_PACKED_BYTES_MAX, PACKED_BYTES_MAX } from "./collection.ts";
 import { FieldExpiries, TIME_BYTES } from "./field-expiries.ts";
 import { INLINE_BYTES_MAX, referredLength } from "./long-strings.ts";
@@ -264,5 +264,14 @@ export class Hash extends NamedCollection {
     const name = Buffer.from(this.bytes.subarray(this.from, this.to));
     this.find(name, 0, name.length);
     this.remove();
+  }
+
+  /** Returns the first expired fields in the order of removeExpired(), with one character per byte. */
+  expiredNames(countMax: number): string[] {
+    return Array.from({ length: Math.min(countMax, this.expiredCount) }, (_, rank) => {
+      const page = this.#expiries.keyAt(rank);
+      this.showString(page, page.from + TIME_BYTES);
+      return latin1Of(this.bytes, this.from, this.to);
+    });
   }
 }

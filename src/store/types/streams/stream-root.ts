@@ -9,6 +9,7 @@
  *       32     4  page numbers given out
  *       36     4  the first free page, which names the next
  *       40     4  top of the tree of entries, or 0
+ *       52     4  top of the tree of producers, or 0
  *       66     2  size of the newest entry, for approximate trimming
  *       68     4  number of changes, modulo 2^32
  *       72     4  top of the tree of groups, or 0
@@ -47,6 +48,7 @@ export class StreamRoot {
   newestBytes = 0;
   changes = 0;
   groupsTop = 0;
+  producersTop = 0;
   garbage = 0;
   pageBytes = 0;
   groupCount = 0;
@@ -93,6 +95,7 @@ export class StreamRoot {
     this.given = view.getInt32(32, true);
     this.free = view.getInt32(36, true);
     this.entriesTop = view.getInt32(40, true);
+    this.producersTop = view.getInt32(52, true);
     this.newestBytes = view.getUint16(66, true);
     this.changes = view.getInt32(68, true);
     this.groupsTop = view.getInt32(72, true);
@@ -110,6 +113,7 @@ export class StreamRoot {
     view.setInt32(32, this.given, true);
     view.setInt32(36, this.free, true);
     view.setInt32(40, this.entriesTop, true);
+    view.setInt32(52, this.producersTop, true);
     view.setUint16(66, this.newestBytes, true);
     view.setInt32(68, this.changes, true);
     view.setInt32(72, this.groupsTop, true);

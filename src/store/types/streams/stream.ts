@@ -19,6 +19,7 @@ import { TreePages } from "../trees/tree-pages.ts";
 import { StreamEntries } from "./entries.ts";
 import { ConsumerGroup } from "./groups.ts";
 import { IdleEntries } from "./idle-entries.ts";
+import { StreamProducers } from "./producers.ts";
 import { StreamRoot } from "./stream-root.ts";
 
 /** Pages that a command frees, beside as many as it has created. */
@@ -32,6 +33,7 @@ export class Stream {
   readonly entries: StreamEntries;
   readonly idleEntries = new IdleEntries();
   readonly group: ConsumerGroup;
+  readonly producers: StreamProducers;
   /** A key that does not exist is shown as an empty stream. */
   exists = false;
   #expiry = 0;
@@ -45,6 +47,7 @@ export class Stream {
     this.#sweeps = pageSweeps(records, host, this);
     this.pages = new TreePages(records, this.root);
     this.entries = new StreamEntries(this.root, this.pages);
+    this.producers = new StreamProducers(this.pages);
     this.group = new ConsumerGroup(this.root, this.pages);
   }
 
@@ -91,6 +94,7 @@ export class Stream {
     this.pages.open();
     this.entries.tree.top = this.root.entriesTop;
     this.group.tree.top = this.root.groupsTop;
+    this.producers.tree.top = this.root.producersTop;
   }
 
   copyKey(): Buffer {
@@ -121,13 +125,14 @@ export class Stream {
   #flush(): void {
     this.root.entriesTop = this.entries.tree.top;
     this.root.groupsTop = this.group.tree.top;
+    this.root.producersTop = this.producers.tree.top;
     this.pages.flush();
     this.root.encode();
   }
 
   #freePages(): void {
     const { root, pages } = this;
-    if (root.count === 0 && root.groupCount === 0) {
+    if (root.count === 0 && root.groupCount === 0 && this.producers.tree.top === 0) {
       pages.forget();
       root.renew(this.#records.nextSequence);
     } else pages.collectShare(COMMAND_PAGES);

@@ -189,8 +189,10 @@ export class KeyCopier {
         return true;
       }
       for (const element of value.elements)
-        if ("idCount" in element && element.idCount > 0)
-          this.#request.counts.notes.add("note: the producers' IDs of XADD … IDMP were dropped.");
+        if ("droppedCount" in element && element.droppedCount > 0)
+          this.#request.counts.notes.add(
+            "note: IDs of XADD … IDMP that are too long were dropped.",
+          );
       return true;
     } catch (error) {
       if (error === BAD_FORMAT) return false;

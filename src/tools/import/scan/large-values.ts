@@ -211,6 +211,16 @@ async function* streamCommands(value: RemoteValue, name: Buffer, count: number, 
   const [firstId = "0-0"] = itemsOf<string>(fields.get("first-entry"));
   outline.add({ kind: "entry", id: idBytes(firstId), strings: [] });
   outline.add(state);
+  // No command lists the names of producers, so only their settings and counters arrive.
+  if (fields.has("idmp-duration")) {
+    const state = {
+      seconds: Number(fields.get("idmp-duration")),
+      namesMax: Number(fields.get("idmp-maxsize")),
+      added: Number(fields.get("iids-added")),
+      duplicates: Number(fields.get("iids-duplicates")),
+    };
+    outline.add({ kind: "producers", state, droppedCount: 0 });
+  }
   const rows = itemsOf(groups).map((group) => mapOf(group));
   const pendingBytes =
     rows.reduce((sum, row) => sum + Number(row.get("pending")), 0) * PENDING_BYTES;
