@@ -55,7 +55,8 @@ import { PoisonedFrameError } from "./wal/frame.ts";
 /** A service manager may signal the whole process group, so one request to stop arrives twice. */
 const SECOND_SIGNAL_AFTER_MS = 500;
 const EXIT_FAILURE = 1;
-const COMPATIBILITY_ADVICE = "this node reports Redis 7.0, so libraries leave out newer commands: in a new installation, give all nodes redis-compatibility 8";
+const COMPATIBILITY_ADVICE =
+  "this node reports Redis 7.0, so libraries leave out newer commands: in a new installation, give all nodes redis-compatibility 8";
 /** Compose files and manifests for Redis's images have these as the first word. */
 const SERVER_NAMES = /(^|\/)(redis|valkey)-server$/;
 /** How the program is started, as help and hints show it: the launcher says what it is called. */

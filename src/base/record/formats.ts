@@ -133,6 +133,8 @@ export function knowsReceipts(version: string): boolean {
 
 const VECTOR_RULE =
   /(?<= "?)[+-]v(add|card|dim|emb|[gs]etattr|info|ismember|links|randmember|range|rem|sim)\|[^ )]*/;
+const RULE_SINCE_0140 =
+  /(?<= "?)[+-]((cf|cms|tdigest|topk)\.\w+|v(add|card|dim|emb|[gs]etattr|info|ismember|links|randmember|range|rem|sim))\|[^ )]*/;
 const RULE_SINCE_0130 = /(?<= "?)[+-]finalize(\|[^ )]*|(?=[ )]|$))/;
 const RULE_SINCE_0120 = /(?<= "?)[+-](trial(?=[ )]|$)|(trial|ft\.config)\|[^ )]*)/;
 const RULE_SINCE_0110 = /(?<= "?)[+-]scrub(\|[^ )]*|(?=[ )]|$))/;
@@ -158,6 +160,7 @@ const RULES_SINCE = [
   ["0.11.0", RULE_SINCE_0110],
   ["0.12.0", RULE_SINCE_0120],
   ["0.13.0", RULE_SINCE_0130],
+  ["0.14.0", RULE_SINCE_0140],
   ["0.14.0", VECTOR_RULE],
 ] as const;
 

@@ -143,6 +143,7 @@ describe("a cluster without users", () => {
     expect(() => set("+ft.config|get")).toThrow("does not know the rule '+ft.config|get'");
     expect(() => set("+trial")).toThrow("does not know the rule '+trial'");
     expect(() => set("-finalize")).toThrow("does not know the rule '-finalize'");
+    expect(() => set("+vadd|k")).toThrow("does not know the rule '+vadd|k'");
     set("+@all -feed");
     expect(world.document!.users).toEqual([["alice", "on +@all -feed"]]);
   });

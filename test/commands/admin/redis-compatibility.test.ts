@@ -3,12 +3,7 @@ import { afterAll, beforeAll, expect, test } from "bun:test";
 import { WHOLE_ARGUMENTS_MAX } from "../../../src/execution/command-parts.ts";
 import { until } from "../../support/dkv-cluster.ts";
 import { ManagedDkv } from "../../support/managed-dkv.ts";
-import {
-  askValue,
-  nextValue,
-  encodeRequest,
-  RawConnection,
-} from "../../support/raw-connection.ts";
+import { askValue, encodeRequest, nextValue, RawConnection } from "../../support/raw-connection.ts";
 import { START_TIMEOUT_MS } from "../../support/server-process.ts";
 
 let dkv: ManagedDkv;

@@ -116,13 +116,13 @@ export class JsonEncoder {
     const metatable = lua.word(table + TABLE_METATABLE);
     if (metatable === 0) return undefined;
     // Making a string to look it up would overwrite the scratch memory.
-    const isMark = (key: number) => lua.typeOf(key) === LuaType.STRING && lua.textOf(key) === ARRAY_MARK;
+    const isMark = (key: number) =>
+      lua.typeOf(key) === LuaType.STRING && lua.textOf(key) === ARRAY_MARK;
     let at = lua.next(metatable, -1);
     for (; at >= 0 && !isMark(lua.keyAt(metatable, at)); at = lua.next(metatable, at)) countWork(1);
     if (at < 0) return undefined;
     const mark = lua.valueAt(metatable, at);
-    if (lua.typeOf(mark) === LuaType.BOOLEAN && lua.word(mark) === 0)
-      return undefined;
+    if (lua.typeOf(mark) === LuaType.BOOLEAN && lua.word(mark) === 0) return undefined;
     // Like Lua's `#`, this finds an element that nil follows.
     let length = 0;
     while (lua.typeOf(lua.element(table, length + 1)) !== LuaType.NIL) countOffset(length++);
