@@ -4,7 +4,7 @@
  * A short run on a first server precedes the long one. Code that has seen only one server takes that server's closures for
  * constants, and would be discarded at the node's first command.
  */
-import type { ClusterMode } from "../../cluster/current-topology.ts";
+import type { ClusterMode } from "../../cluster/coordination/documents.ts";
 import { CommonCommands, KEY_COUNT } from "./common-commands.ts";
 import { ScratchClients } from "./scratch-clients.ts";
 import { ScratchServer, type SharedParts } from "./scratch-server.ts";

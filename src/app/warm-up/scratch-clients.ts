@@ -17,7 +17,7 @@ export class ScratchClients {
 
   async connect(server: Server): Promise<void> {
     const scanner = new ReplyScanner();
-    const handler: Bun.SocketHandler = {
+    const handler: Bun.SocketHandler<undefined> = {
       data: (_, chunk) => this.#countReplies(scanner, chunk),
       close: (closed) => {
         if (this.#connections.some(({ socket }) => socket === closed))

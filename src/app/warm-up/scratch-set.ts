@@ -6,9 +6,9 @@
  * The second stage is what a node meets after a failover.
  */
 import { AnonymousFiles } from "../../base/disk/anonymous-files.ts";
+import type { ClusterMode } from "../../cluster/coordination/documents.ts";
 import { MemoryCoordinator } from "../../cluster/coordination/memory-coordinator.ts";
 import { MemoryEnsemble } from "../../cluster/coordination/memory-ensemble.ts";
-import type { ClusterMode } from "../../cluster/current-topology.ts";
 import type { Server } from "../../server/server.ts";
 import { ClusterServer } from "../node/cluster-server.ts";
 import { nodeSettings } from "../node/cluster-settings.ts";

@@ -4,7 +4,7 @@
  */
 import { sleep, type Timer } from "../../base/clock.ts";
 import type { Logger } from "../../base/logger.ts";
-import type { ClusterMode } from "../../cluster/current-topology.ts";
+import type { ClusterMode } from "../../cluster/coordination/documents.ts";
 import { LOADED_BYTES_MIN } from "../../config/memory-limit.ts";
 import type { Store } from "../../store/store.ts";
 import type { SharedParts } from "./scratch-server.ts";

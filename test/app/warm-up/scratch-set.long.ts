@@ -6,7 +6,7 @@ import { ScratchClients } from "../../../src/app/warm-up/scratch-clients.ts";
 import { SystemClock, sleep, type Timer } from "../../../src/base/clock.ts";
 import { SystemProcessMemory } from "../../../src/base/memory/process-memory.ts";
 import { SystemHost } from "../../../src/base/process/host.ts";
-import type { ClusterMode } from "../../../src/cluster/current-topology.ts";
+import type { ClusterMode } from "../../../src/cluster/coordination/documents.ts";
 import { Config } from "../../../src/config/config.ts";
 import { until } from "../../support/dkv-cluster.ts";
 
