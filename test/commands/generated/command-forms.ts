@@ -63,6 +63,7 @@ const VALUES: Readonly<Record<string, string>> = {
   ...{ "zrangestore:min": "1", "zrangestore:max": "400", operation: "OR", type: "string" },
   ...{ group: "g", groupname: "g", consumer: "c", consumername: "c", "min-idle-time": "0" },
   ...{ id: "1-0", "stream:start": "-", "stream:end": "+", threshold: "2", "xadd:id": "99999-0" },
+  "stream-id": "1-0",
   ...{ "last-id": "99999-0", entries_added: "99999", max_deleted_entry_id: "1-0" },
   ...{ "xread:milliseconds": "1", "xreadgroup:milliseconds": "1", "xreadgroup:id": ">" },
   ...{ "restore-asking:serialized-value": PAYLOAD },

@@ -1,11 +1,15 @@
 /** Idempotent producers on a cluster: the format's gate, a model, payloads and expiry. The replies are in golden/redis-8. */
 import { afterAll, beforeAll, expect, test } from "bun:test";
+import { mkdirSync, mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
 import { REDIS8_FORMAT } from "../../../src/base/record/formats.ts";
 import { RdbReader } from "../../../src/rdb/rdb-reader.ts";
 import { readStream } from "../../../src/rdb/rdb-stream.ts";
 import { StreamOutline } from "../../../src/tools/import/value-commands.ts";
 import { SimRandom } from "../../sim/random.ts";
 import { askAll, until } from "../../support/dkv-cluster.ts";
+import { DkvProcess } from "../../support/dkv-process.ts";
+import { runDkv } from "../../support/managed-dkv.ts";
 import { PlainCluster } from "../../support/plain-cluster.ts";
 import { MemoryLinks, StaticCluster } from "../../support/static-cluster.ts";
 
@@ -117,5 +121,36 @@ test("while a node is older, clients get no producers and no new values of direc
     expect(store.log.format).toBe(REDIS8_FORMAT);
   } finally {
     await mixed.stop();
+  }
+}, 120_000);
+
+test("an export for Redis 8.6 brings the names to a new directory, which gets advice only with the default", async () => {
+  const root = mkdtempSync(`${tmpdir()}/dkv-producers-`);
+  const addAt = async (name: string, ...flags: string[]) => {
+    const server = await DkvProcess.start({ directory: `${root}/${name}`, arguments: flags });
+    try {
+      await until(
+        "it has loaded",
+        async () => Number(await askAll(server.port, [["DBSIZE"]])) >= 0,
+      );
+      const lines = [`XADD s ${FAR}-0 f v`, "XADD s IDMP p i * f v"];
+      const [first, id] = await askAll(server.port, lines.map(wordsOf));
+      const isAdvised = server.output.includes("redis-compatibility 8");
+      return { isNew: first === `${FAR}-0`, id, isAdvised };
+    } finally {
+      await server.kill();
+    }
+  };
+  try {
+    const id = `${FAR}-1`;
+    expect(await addAt("a")).toEqual({ isNew: true, id, isAdvised: true });
+    mkdirSync(`${root}/b`);
+    const words = ["export", `${root}/a`, `${root}/b/dump.rdb`];
+    expect((await runDkv(words)).stderr).toContain("--for redis-8.6 keeps them");
+    expect((await runDkv([...words, "--for", "redis-8.6"])).exitCode).toBe(0);
+    const loaded = await addAt("b", "--redis-compatibility", "8");
+    expect(loaded).toEqual({ isNew: false, id, isAdvised: false });
+  } finally {
+    rmSync(root, { recursive: true });
   }
 }, 120_000);
