@@ -57,6 +57,7 @@ const LAYOUT: Layout = {
       "types/collections types/strings",
       "jobs types/trees",
       "types/bloom types/json types/series types/streams types/vector-sets",
+      "types/sketches",
       "keyspace",
       "slots directory",
       "upkeep",
@@ -75,7 +76,7 @@ const LAYOUT: Layout = {
     ],
     commands: [
       "shared",
-      "access admin bloom cluster collections connection dump feed json keys pubsub scripts search series streams strings transactions vector-sets",
+      "access admin bloom cluster collections connection dump feed json keys pubsub scripts search series sketches streams strings transactions vector-sets",
     ],
   },
 };

@@ -45,6 +45,10 @@ import { LABEL_QUERY_HANDLERS } from "./series/label-queries.ts";
 import { SERIES_READ_HANDLERS } from "./series/series-reads.ts";
 import { SERIES_SHAPE_HANDLERS } from "./series/series-shapes.ts";
 import { SERIES_WRITE_HANDLERS } from "./series/series-writes.ts";
+import { COUNT_MIN_HANDLERS } from "./sketches/cms.ts";
+import { CUCKOO_HANDLERS } from "./sketches/cuckoo.ts";
+import { DIGEST_HANDLERS } from "./sketches/tdigest.ts";
+import { TOP_K_HANDLERS } from "./sketches/topk.ts";
 import { STREAM_DELETION_HANDLERS } from "./streams/stream-deletions.ts";
 import { STREAM_ENTRY_HANDLERS } from "./streams/stream-entries.ts";
 import { STREAM_GROUP_HANDLERS } from "./streams/stream-groups.ts";
@@ -91,6 +95,10 @@ export const COMMAND_HANDLERS: Handlers = {
   ...BIT_OPERATION_HANDLERS,
   ...VECTOR_SET_HANDLERS,
   ...BLOOM_HANDLERS,
+  ...DIGEST_HANDLERS,
+  ...TOP_K_HANDLERS,
+  ...COUNT_MIN_HANDLERS,
+  ...CUCKOO_HANDLERS,
   ...GEO_HANDLERS,
   ...HASH_HANDLERS,
   ...HASH_EXPIRY_HANDLERS,

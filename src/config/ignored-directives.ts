@@ -57,8 +57,8 @@ const HARMLESS: Readonly<Record<string, string>> = {
     array-slice-size array-sparse-kmax array-sparse-kmin cluster-slot-stats-enabled commandlog-large-reply-max-len
     commandlog-large-request-max-len commandlog-reply-larger-than commandlog-request-larger-than enable-debug-command
     enable-module-command enable-protected-configs
-    vset-force-single-threaded-execution cf-bucket-size cf-expansion-factor cf-initial-size cf-max-expansions
-    cf-max-iterations search-enable-unstable-features search-ext-load search-friso-ini search-min-phonetic-term-len
+    vset-force-single-threaded-execution
+    search-enable-unstable-features search-ext-load search-friso-ini search-min-phonetic-term-len
     search-_print-profile-clock`,
   "they tune how Redis builds, reads and cleans an index": `
     search-bg-index-sleep-duration-us search-bg-index-sleep-gap search-fork-gc-clean-threshold search-fork-gc-retry-interval

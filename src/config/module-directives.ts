@@ -106,6 +106,38 @@ export const BLOOM = {
       help: "EXPANSION of a new filter, also for BF.RESERVE; 0: NONSCALING.",
     },
   ),
+  "cf-initial-size": settable("bloom", filterCount("cf-initial-size", { min: 2, max: 2 ** 30 }), {
+    default: "1024",
+    help: "The capacity of a cuckoo filter that an addition creates.",
+  }),
+  "cf-bucket-size": settable("bloom", filterCount("cf-bucket-size", { min: 1, max: 255 }), {
+    default: "2",
+    help: "The default of BUCKETSIZE.",
+  }),
+  "cf-max-iterations": settable(
+    "bloom",
+    filterCount("cf-max-iterations", { min: 1, max: 65_535 }),
+    {
+      default: "20",
+      help: "The default of MAXITERATIONS.",
+    },
+  ),
+  "cf-expansion-factor": settable(
+    "bloom",
+    filterCount("cf-expansion-factor", { min: 0, max: 2 ** 15 }),
+    {
+      default: "1",
+      help: "The default of EXPANSION.",
+    },
+  ),
+  "cf-max-expansions": settable(
+    "bloom",
+    filterCount("cf-max-expansions", { min: 1, max: 65_536 }),
+    {
+      default: "32",
+      help: "A key with so many filters refuses additions.",
+    },
+  ),
 };
 
 const POLICY_NAMES = Object.keys(DuplicatePolicy) as (keyof typeof DuplicatePolicy)[];
@@ -206,7 +238,11 @@ export const SERIES = {
 /** The module of a `loadmodule` line → its arguments that change results → their directives. */
 const ARGUMENTS = {
   rejson: {},
-  redisbloom: { ERROR_RATE: "bf-error-rate", INITIAL_SIZE: "bf-initial-size" },
+  redisbloom: {
+    ERROR_RATE: "bf-error-rate",
+    INITIAL_SIZE: "bf-initial-size",
+    CF_MAX_EXPANSIONS: "cf-max-expansions",
+  },
   redistimeseries: {
     CHUNK_SIZE_BYTES: "ts-chunk-size-bytes",
     CHUNK_TYPE: "ts-encoding",

@@ -6,6 +6,7 @@
  *     MBbloom--, version 4   items, number of layers, options, expansion; for each layer: capacity, error rate, hashes,
  *                            bits per item, bits, 0, the bits as a string, items
  *     TSDB-TYPE, up to 9     rdb-series.ts
+ *     sketches               rdb-sketches.ts
  *     vectorset, version 0   rdb-vector-set.ts
  *
  * Other versions stay obstacles, and so do filters with the hashes or sizes of the module's early releases.
@@ -21,9 +22,12 @@ import {
 } from "../base/record/bloom-shape.ts";
 import {
   BLOOM_TYPE,
+  CUCKOO_TYPE,
   JSON_TYPE,
   type ModuleType,
   SERIES_TYPE,
+  SKETCH_TYPES,
+  sketchRows,
   VECTOR_SET_TYPE,
 } from "../base/record/data-types.ts";
 import { BeyondLimit, ensure } from "./byte-reader.ts";
@@ -38,6 +42,7 @@ const FILTER_ID = moduleIdOf(BLOOM_TYPE, 4);
 const FIRST_SERIES_ID = moduleIdOf(SERIES_TYPE, 0);
 const LAST_SERIES_ID = moduleIdOf(SERIES_TYPE, 9);
 export const VECTOR_SET_ID = moduleIdOf(VECTOR_SET_TYPE, 0);
+export const SKETCH_IDS = sketchRows((type) => moduleIdOf(type, type === CUCKOO_TYPE ? 4 : 0));
 const PIECE_BYTES = 64 * 1024;
 const TOO_LARGE = new BeyondLimit(`ERR a Bloom filter that is too large: ${FILTER_LIMITS}`);
 
@@ -71,7 +76,8 @@ export function readModuleType(reader: RdbReader): ModuleType | undefined {
   if (id === DOCUMENT_ID || id === CBOR_DOCUMENT_ID) return JSON_TYPE;
   if (id === VECTOR_SET_ID) return VECTOR_SET_TYPE;
   if (id >= FIRST_SERIES_ID && id <= LAST_SERIES_ID) return SERIES_TYPE;
-  return id === FILTER_ID && areKnownOptions(filterHead(reader).options) ? BLOOM_TYPE : undefined;
+  if (id !== FILTER_ID) return SKETCH_TYPES.find((type) => SKETCH_IDS[type] === id);
+  return areKnownOptions(filterHead(reader).options) ? BLOOM_TYPE : undefined;
 }
 
 /** Yields the text in pieces. It is not checked here. */

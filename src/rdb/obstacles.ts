@@ -12,7 +12,7 @@ export type ObstacleKind = (typeof OBSTACLE_KINDS)[number];
 /** What each kind covers, for help texts. */
 export const OBSTACLE_MEANINGS: Readonly<Record<ObstacleKind, string>> = {
   modules:
-    "data of modules, apart from the JSON, vector sets, Bloom filters and time series that dkv holds",
+    "data of modules, apart from the JSON, vector sets, Bloom filters, sketches and time series that dkv holds",
   arrays: "arrays of Redis 8.8",
   oversized: "keys with a name, value or element beyond dkv's limits",
   databases: "keys in databases that dkv does not have",
@@ -23,7 +23,7 @@ export const OBSTACLE_MEANINGS: Readonly<Record<ObstacleKind, string>> = {
 
 export interface Obstacle {
   readonly kind: ObstacleKind;
-  /** Such as "a value of the module TopK-TYPE". */
+  /** Such as "a value of the module graphdata". */
   readonly reason: string;
   /** Undefined if the obstacle is not one key. */
   readonly key?: Uint8Array | undefined;
@@ -141,7 +141,7 @@ export class Obstacles {
     counts.set(name, (counts.get(name) ?? 0) + 1);
   }
 
-  /** Such as "3 (TopK-TYPE: 2, array: 1)"; undefined if no key was skipped. */
+  /** Such as "3 (graphdata: 2, array: 1)"; undefined if no key was skipped. */
   get skippedKeys(): string | undefined {
     const counts = [...this.#skippedKeys];
     if (counts.length === 0) return undefined;

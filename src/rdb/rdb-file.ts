@@ -40,7 +40,7 @@ import {
   type ValueForm,
 } from "./rdb-values.ts";
 import { indexObstacle, type RdbIndex, readIndexes } from "./search-indexes.ts";
-import { unheldSeries } from "./series-rules.ts";
+import { unheldSeries } from "./series/series-rules.ts";
 
 const MAGIC = /^(?:REDIS(\d{4})|VALKEY(\d{3}))$/;
 const MAGIC_BYTES = 9;

@@ -25,6 +25,8 @@ import {
   JSON_TYPE,
   type ModuleType,
   SERIES_TYPE,
+  type SketchType,
+  sketchRows,
   VECTOR_SET_TYPE,
 } from "../base/record/data-types.ts";
 import { EXPIRY_MAX } from "../base/record/record.ts";
@@ -48,9 +50,10 @@ import {
   type ScoredMember,
   VALKEY_VERSION,
 } from "./rdb-reader.ts";
-import { readSeries, type SeriesPart } from "./rdb-series.ts";
+import { readSketch, type SketchPart } from "./rdb-sketches.ts";
 import { passStream, readStream, type StreamPart } from "./rdb-stream.ts";
 import { readVectorSet, type SetEntry } from "./rdb-vector-set.ts";
+import { readSeries, type SeriesPart } from "./series/rdb-series.ts";
 import { readZiplist, readZipmap } from "./ziplist.ts";
 
 export interface RdbField {
@@ -64,19 +67,21 @@ export interface RdbField {
 type ByDataType<Rows extends Record<DataType, object>> = Rows;
 
 /** What the reader returns for each type. Each needs a form in the tables below. */
-type RdbValues = ByDataType<{
-  string: { readonly type: "string"; readonly text: Buffer };
-  list: { readonly type: "list"; readonly elements: Iterable<Buffer> };
-  set: { readonly type: "set"; readonly elements: Iterable<Buffer> };
-  hash: { readonly type: "hash"; readonly elements: Iterable<RdbField> };
-  zset: { readonly type: "sorted set"; readonly elements: Iterable<ScoredMember> };
-  stream: { readonly type: "stream"; readonly elements: Iterable<StreamPart> };
-  /** The elements are the pieces of the text. */
-  [JSON_TYPE]: { readonly type: "JSON document"; readonly elements: Iterable<Buffer> };
-  [BLOOM_TYPE]: { readonly type: "Bloom filter"; readonly elements: Iterable<FilterPart> };
-  [SERIES_TYPE]: { readonly type: "time series"; readonly elements: Iterable<SeriesPart> };
-  [VECTOR_SET_TYPE]: { readonly type: "vector set"; readonly elements: Iterable<SetEntry> };
-}>;
+type RdbValues = ByDataType<
+  {
+    string: { readonly type: "string"; readonly text: Buffer };
+    list: { readonly type: "list"; readonly elements: Iterable<Buffer> };
+    set: { readonly type: "set"; readonly elements: Iterable<Buffer> };
+    hash: { readonly type: "hash"; readonly elements: Iterable<RdbField> };
+    zset: { readonly type: "sorted set"; readonly elements: Iterable<ScoredMember> };
+    stream: { readonly type: "stream"; readonly elements: Iterable<StreamPart> };
+    /** The elements are the pieces of the text. */
+    [JSON_TYPE]: { readonly type: "JSON document"; readonly elements: Iterable<Buffer> };
+    [BLOOM_TYPE]: { readonly type: "Bloom filter"; readonly elements: Iterable<FilterPart> };
+    [SERIES_TYPE]: { readonly type: "time series"; readonly elements: Iterable<SeriesPart> };
+    [VECTOR_SET_TYPE]: { readonly type: "vector set"; readonly elements: Iterable<SetEntry> };
+  } & Record<SketchType, { readonly type: "sketch"; readonly elements: Iterable<SketchPart> }>
+>;
 
 export type RdbValue<Type extends DataType = DataType> = RdbValues[Type & keyof RdbValues];
 
@@ -249,6 +254,11 @@ const VALKEY_FORMS: Readonly<Record<number, ValueForm>> = {
 };
 
 const MODULE_FORMS: Readonly<Record<ModuleType, ValueForm>> = {
+  ...sketchRows<ValueForm>((type) => ({
+    type: "sketch",
+    read: (reader) => ({ type: "sketch", elements: readSketch(reader, type) }),
+    pass: passModule,
+  })),
   [JSON_TYPE]: {
     type: "JSON document",
     read: (reader) => ({ type: "JSON document", elements: readDocument(reader) }),

@@ -26,7 +26,7 @@ import { LookAhead } from "./look-ahead.ts";
 import type { Records } from "./records/records.ts";
 import { upcomingParts } from "./types/bloom/item-bits.ts";
 import { PageContent } from "./types/collections/page.ts";
-import { decodeRoot } from "./types/collections/root.ts";
+import { decodeRoot, hasSparseParts } from "./types/collections/root.ts";
 import { SYNC_BYTES_MAX } from "./types/strings/values.ts";
 import { COLD_READ, type UnitWork } from "./units/interrupt.ts";
 import type { Rest } from "./units/rest.ts";
@@ -184,7 +184,9 @@ export class ColdReads {
     const ofItems = isFilter ? upcomingParts(value, number, names) : [];
     const isRepeated = isReadingOn(this.#lastPage, number);
     const pages =
-      ofItems.length > 0 ? ofItems : upcomingPages(root, number, isFilter ? [] : names, isRepeated);
+      ofItems.length > 0
+        ? ofItems
+        : upcomingPages(root, number, hasSparseParts(root.content) ? [] : names, isRepeated);
     this.#lastPage = number;
     const key = this.#records.queryOf(Buffer.from(missed.bytes));
     return pages.map((page) => partQuery(key, root.version, page));

@@ -1,5 +1,5 @@
 /**
- * Held units, wide units, edits of strings, long members and ranges, JSON documents, Bloom filters, vector sets, time series and search during a campaign.
+ * Held units, wide units, edits of strings, long members and ranges, JSON documents, Bloom filters, sketches, vector sets, time series and search during a campaign.
  * Each ledger is a few keys of one slot, with a writer and two readers.
  *
  *     a write   raises the ledger's generation, stamps all its keys with that, and adds a receipt; slowly, widely or in parts
@@ -53,6 +53,10 @@ const NAMES = [
   "bits",
   "session",
   "vectors",
+  "cuckoo",
+  "counts",
+  "top",
+  "digest",
 ];
 /** More than a command has without running in parts. */
 const MANY = Array.from({ length: 8200 }, (_, at) => `${at % 10}`);
@@ -76,7 +80,15 @@ const WRITE_MODULES = `
     redis.call('ts.create', KEYS[9], 'labels', 'ledger', KEYS[1])
     redis.call('ts.create', KEYS[10])
     redis.call('ts.createrule', KEYS[9], KEYS[10], 'aggregation', 'sum', 100)
+    redis.call('cf.reserve', KEYS[14], 8, 'expansion', 1024)
+    redis.call('cms.initbydim', KEYS[15], 2000, 3)
+    redis.call('topk.reserve', KEYS[16], 3, 500, 3, 0.9)
+    redis.call('tdigest.create', KEYS[17])
   end
+  redis.call('cf.add', KEYS[14], generation)
+  redis.call('cms.incrby', KEYS[15], 'n', 1)
+  redis.call('topk.add', KEYS[16], 'n')
+  redis.call('tdigest.add', KEYS[17], generation)
   for i = 0, 29 do redis.call('ts.add', KEYS[9], 30 * generation + i, 1) end
   redis.call('ts.add', KEYS[9], 15 * generation, 1, 'on_duplicate', 'sum')
   for i = 0, 9 do redis.call('vadd', KEYS[13], 'values', 2, generation, i, generation .. ':' .. i, 'setattr', '{"n":' .. generation .. '}') end
@@ -90,8 +102,13 @@ const READ_MODULES = `
   for i = 1, generation do
     if log[i] ~= i then return 'the document lacks ' .. i end
     if redis.call('bf.exists', KEYS[8], i) ~= 1 then return 'the filter lacks ' .. i end
+    if redis.call('cf.exists', KEYS[14], i) ~= 1 then return 'the cuckoo filter lacks ' .. i end
   end
   if generation > 0 then
+    local counts = {redis.call('cms.query', KEYS[15], 'n')[1], redis.call('topk.list', KEYS[16], 'withcount')[2], redis.call('tdigest.rank', KEYS[17], 'inf')[1]}
+    for i = 1, 3 do
+      if counts[i] ~= generation then return KEYS[14 + i] .. ' has another count in generation ' .. generation end
+    end
     local newest = redis.call('vsim', KEYS[13], 'values', 2, 1, 0, 'count', 20, 'filter', '.n >= ' .. generation)
     if #newest ~= 10 or redis.call('vcard', KEYS[13]) ~= 9 * generation + 1 then return 'other vectors in generation ' .. generation end
   end

@@ -22,11 +22,12 @@ const BATCH = 1000;
 /** By reason. */
 const EXCEPTIONS = {
   "writes a whole value that it takes from other keys": `bitop copy move rename renamenx sort georadius georadiusbymember
-    geosearchstore sdiffstore sinterstore sunionstore zdiffstore zinterstore zrangestore zunionstore`,
+    geosearchstore sdiffstore sinterstore sunionstore zdiffstore zinterstore zrangestore zunionstore cms.merge tdigest.merge`,
   "changes the layout of a series' root, and writes that whole":
     "ts.alter ts.createrule ts.deleterule",
   "changes a page of codes, whose columns no short patch describes": "vadd vrem",
-  "transfers a serialized value": "migrate restore restore-asking bf.loadchunk",
+  "transfers a serialized value":
+    "migrate restore restore-asking bf.loadchunk cf.loadchunk cf._load",
   "changes functions or indexes, and no value": `cluster|functions function|delete function|flush function|load function|restore
     ft._aliasaddifnx ft._aliasdelifx ft._alterifnx ft._createifnx ft._dropindexifx ft._write ft.aliasadd ft.aliasdel
     ft.aliasupdate ft.alter ft.create ft.dropindex`,
@@ -115,6 +116,27 @@ const SUBJECTS: Record<string, Subject> = {
       ...inBatches("BF.MADD k", bytes / 400, (at) => [`${at}`]),
     ],
     changes: "BF.ADD k new#; BF.MADD k new#; BF.INSERT k ITEMS new#; BF.RESERVE n# 0.01 10",
+  },
+  "cuckoo filter": {
+    fill: (bytes) => [wordsOf(`CF.RESERVE k ${bytes}`), wordsOf("CF.ADD k first")],
+    changes: `CF.ADD k a#; CF.ADDNX k b#; CF.INSERT k ITEMS c#; CF.INSERTNX k ITEMS d#; CF.ADD k e# > CF.DEL k e#;
+      CF.ADD k f# > CF.DEL k f# > CF.COMPACT k; CF.RESERVE n# 10`,
+  },
+  // The first change of a part logs it whole, once for each row. So these two count an item that they have.
+  "count-min sketch": {
+    fill: (bytes) => [wordsOf(`CMS.INITBYDIM k ${bytes / 20} 5`), wordsOf("CMS.INCRBY k a 1")],
+    changes: "CMS.INCRBY k a 1; CMS.INITBYDIM n# 2000 5; CMS.INITBYPROB p# 0.001 0.01",
+  },
+  "Top-K": {
+    fill: (bytes) => [
+      wordsOf(`TOPK.RESERVE k 10 ${Math.ceil(bytes / 40)} 5 0.9`),
+      wordsOf("TOPK.ADD k a b c"),
+    ],
+    changes: "TOPK.ADD k a; TOPK.INCRBY k b 5; TOPK.RESERVE n# 50 2000 5 0.9",
+  },
+  "t-digest": {
+    fill: (bytes) => [wordsOf(`TDIGEST.CREATE k COMPRESSION ${Math.min(10_000, bytes / 100)}`)],
+    changes: "TDIGEST.ADD k #; TDIGEST.ADD k # > TDIGEST.RESET k; TDIGEST.CREATE n#",
   },
   "vector set": {
     fill: (bytes) =>

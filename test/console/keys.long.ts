@@ -387,6 +387,21 @@ describe.skipIf(!HAS_CHROMIUM)("the key browser", () => {
       await screenshot(page, "keys-filter");
     });
 
+    test.each([
+      ["Cuckoo", "Item", "count"],
+      ["Count-min", "Item", "count"],
+      ["Top-K", "Item", "count"],
+      ["t-digest", "Sample", "rank"],
+    ])("a %s sketch is created, gets an addition, and estimates", async (type, field, figure) => {
+      await show();
+      await createKey(`sketch-${type}`, type, {});
+      await press(page, `Add ${field.toLowerCase()}`);
+      await saveForm(page, { [field]: "7" });
+      await enter(`Estimate a ${figure}`, figure === "rank" ? "8" : "7");
+      await see(`The ${figure} is about 1 for`);
+      await screenshot(page, `keys-${type}`);
+    });
+
     test("a vector set is created, gets an element, and shows its pages and neighbours", async () => {
       await show();
       await createKey("places", "Vectors", { Element: "east", Vector: "[1, 0]" });

@@ -88,6 +88,90 @@ function bloom({ name, elements, several }: DataSize): DataSet {
   };
 }
 
+/** Additions go into a copy that lasts for one pass. */
+const IN_COPY = { before: ["COPY <key> <result>"], after: ["DEL <result>"] };
+const SKETCH_BUDGET = { microsMax: 15 };
+
+function cuckoo({ elements, several }: DataSize): DataSet {
+  const reserve = (key: string) => `CF.RESERVE ${key} ${elements * 100} BUCKETSIZE 4 EXPANSION 4`;
+  return {
+    title: `filter for ${elements * 100}`,
+    each: [reserve("<key>"), `CF.INSERT <key> ITEMS ${spaced(elements, memberAt)}`],
+    invariant: "CF.DEBUG <key>",
+    rows: [
+      ...rows("CF.INFO, CF.DEBUG, CF.COMPACT", "<key>"),
+      ...rows("CF.EXISTS, CF.COUNT", "<key> <member>", ANY_COUNT),
+      row(`CF.MEXISTS <key> ${spaced(several, memberAt)}`),
+      ...rows("CF.ADD, CF.ADDNX", "<result> <n>", { ...IN_COPY, ...ANY_COUNT, ...SKETCH_BUDGET }),
+      ...rows("CF.INSERT, CF.INSERTNX", "<result> ITEMS <n>", { ...IN_COPY, ...ANY_ITEMS }),
+      row("CF.DEL <result> <member>", { ...IN_COPY, ...ANY_COUNT }),
+      row(reserve("<new>"), CREATES),
+      row("CF.SCANDUMP <key> 0"),
+      row("CF.LOADCHUNK <new> 1 <reply>", { ...CREATES, before: ["CF.SCANDUMP <key> 0"] }),
+      row("CF._LOAD <result> MBbloomCF 0 <n>", IN_COPY),
+    ],
+  };
+}
+
+function countMin({ elements }: DataSize): DataSet {
+  return {
+    title: `sketch of ${2 * elements} × 5`,
+    each: [
+      `CMS.INITBYDIM <key> ${2 * elements} 5`,
+      `CMS.INCRBY <key> ${spaced(elements, (at) => `${memberAt(at)} 1`)}`,
+    ],
+    invariant: "CMS.INFO <key>",
+    rows: [
+      row("CMS.INFO <key>"),
+      row("CMS.QUERY <key> <member>", ANY_ITEMS),
+      row("CMS.INCRBY <result> <n> 1", { ...IN_COPY, ...ANY_ITEMS, ...SKETCH_BUDGET }),
+      row("CMS.MERGE <result> 1 <result>", IN_COPY),
+      row("CMS.INITBYDIM <new> 2000 5", CREATES),
+      row("CMS.INITBYPROB <new> 0.001 0.01", CREATES),
+    ],
+  };
+}
+
+function topK({ elements }: DataSize): DataSet {
+  const adds = { ...IN_COPY, ...ANY_ITEMS, ...SKETCH_BUDGET };
+  return {
+    title: `top 10 of ${elements}`,
+    each: [
+      `TOPK.RESERVE <key> 10 ${2 * elements} 5 1`,
+      `TOPK.ADD <key> ${spaced(elements, memberAt)}`,
+    ],
+    invariant: "TOPK.LIST <key> WITHCOUNT",
+    rows: [
+      ...rows("TOPK.INFO, TOPK.LIST", "<key>"),
+      ...rows("TOPK.QUERY, TOPK.COUNT", "<key> <member>", ANY_ITEMS),
+      row("TOPK.ADD <result> <member>", adds),
+      row("TOPK.INCRBY <result> <member> 3", adds),
+      row("TOPK.RESERVE <new> 10", CREATES),
+    ],
+  };
+}
+
+function digest({ elements }: DataSize): DataSet {
+  return {
+    title: `digest of ${elements}`,
+    each: [
+      "TDIGEST.CREATE <key>",
+      `TDIGEST.ADD <key> ${spaced(elements, (at) => `${Math.sin(at)}`)}`,
+    ],
+    invariant: "TDIGEST.RANK <key> inf",
+    rows: [
+      ...rows("TDIGEST.INFO, TDIGEST.MIN, TDIGEST.MAX", "<key>"),
+      ...rows("TDIGEST.QUANTILE, TDIGEST.CDF, TDIGEST.RANK, TDIGEST.REVRANK", "<key> 0.5"),
+      ...rows("TDIGEST.BYRANK, TDIGEST.BYREVRANK", "<key> 3"),
+      row("TDIGEST.TRIMMED_MEAN <key> 0.1 0.9"),
+      row("TDIGEST.ADD <result> <n>", { ...IN_COPY, ...SKETCH_BUDGET }),
+      row("TDIGEST.RESET <result>", IN_COPY),
+      row("TDIGEST.MERGE <new> 2 <key> <key>", CREATES),
+      row("TDIGEST.CREATE <new>", CREATES),
+    ],
+  };
+}
+
 function vectorSets({ name, elements, several }: DataSize): DataSet | undefined {
   // The benchmark vector-sets has a large set.
   if (name !== "small") return undefined;
@@ -183,6 +267,10 @@ function search({ elements }: DataSize): DataSet {
 export const MODULE_SETS: DataSets = {
   json,
   bloom,
+  cuckoo,
+  "count-min": countMin,
+  "top-k": topK,
+  "t-digest": digest,
   "large-filters": largeFilters,
   "vector-sets": vectorSets,
   search,

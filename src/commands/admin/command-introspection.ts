@@ -300,8 +300,9 @@ export function replyCommandList(
     const isFilter = request.count === 5 && request.latin1(2).toLowerCase() === "filterby";
     const kind = isFilter ? request.latin1(3).toLowerCase() : "";
     const wanted = isFilter ? request.latin1(4).toLowerCase() : "";
-    const category = MODULES.find(({ name }) => name.toLowerCase() === wanted)?.category ?? "";
-    if (kind === "module") specs = specs.filter((each) => each.aclCategories.includes(category));
+    const categories = MODULES.find(({ name }) => name.toLowerCase() === wanted)?.categories ?? [];
+    if (kind === "module")
+      specs = specs.filter((each) => categories.some((name) => each.aclCategories.includes(name)));
     else if (kind === "aclcat") specs = specs.filter((each) => each.aclCategories.includes(wanted));
     else if (kind === "pattern") specs = specs.filter((each) => matchesGlob(wanted, each.name));
     else {

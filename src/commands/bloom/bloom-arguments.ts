@@ -6,11 +6,9 @@ import {
   emptyLayer,
   FILTER_LIMITS,
 } from "../../base/record/bloom-shape.ts";
-import { CommandError } from "../../base/reply-errors.ts";
-import { FLOAT_BYTES_MAX, parseDouble } from "../../base/text/double.ts";
-import { integerArgument, isWord } from "../../execution/arguments.ts";
+import { isWord } from "../../execution/arguments.ts";
 import type { CommandContext } from "../../execution/handler.ts";
-import type { Request } from "../../resp/request.ts";
+import { doubleOf, integerOf, refuse, refuseArity } from "../shared/module-arguments.ts";
 
 const RESERVE_WORDS_MAX = 7;
 
@@ -29,24 +27,6 @@ export function defaultSettings({ config }: CommandContext["server"]): FilterSet
     expansion: config.get("bf-expansion-factor"),
     isScaling: true,
   };
-}
-
-export function refuse(reply: string): never {
-  throw new CommandError(reply);
-}
-
-export function refuseArity(command: string): never {
-  refuse(`ERR wrong number of arguments for '${command}' command`);
-}
-
-export function integerOf(request: Request, index: number, error: string): number {
-  const value = integerArgument(request, index);
-  return Number.isNaN(value) ? refuse(error) : value;
-}
-
-function doubleOf(request: Request, index: number, error: string): number {
-  if (request.byteLength(index) > FLOAT_BYTES_MAX) refuse(error);
-  return parseDouble(request.latin1(index)) ?? refuse(error);
 }
 
 const isRate = (rate: number): boolean => rate > 0 && rate < 1;

@@ -5,19 +5,16 @@ import { Refusal } from "../../base/reply-errors.ts";
 import { isWord } from "../../execution/arguments.ts";
 import { endStep } from "../../execution/command-steps.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
-import type { Request } from "../../resp/request.ts";
 import type { Steps } from "../../store/jobs/job.ts";
 import type { Addition, BloomFilter } from "../../store/types/bloom/bloom-filter.ts";
 import { selectCollection } from "../shared/collection-arguments.ts";
 import { countLookup } from "../shared/lookups.ts";
+import { bytesAt, integerOf, refuse, refuseArity } from "../shared/module-arguments.ts";
 import { compareRelease } from "../shared/source-release.ts";
 import {
   defaultSettings,
   type FilterSettings,
   insertArguments,
-  integerOf,
-  refuse,
-  refuseArity,
   reserveArguments,
   shapeOf,
 } from "./bloom-arguments.ts";
@@ -33,9 +30,6 @@ const LOADED_BYTES = 32 * 1024;
 /** BF.INFO counts the structures that Redis has beside the bits. */
 const FILTER_OVERHEAD_BYTES = 32;
 const LAYER_OVERHEAD_BYTES = 64;
-
-const bytesAt = ({ bytes, starts, ends }: Request, index: number): Uint8Array =>
-  bytes.subarray(starts[index]!, ends[index]!);
 
 const openForRead = (context: CommandContext): BloomFilter => {
   const filter = context.store.filter.open();

@@ -1,7 +1,7 @@
-/** Builds a time series of any size from Redis's format (rdb/rdb-series.ts), within a job. */
+/** Builds a time series of any size from Redis's format (rdb/series/rdb-series.ts), within a job. */
 
 import { NAN_FORMAT, SERIES_FORMAT } from "../../base/record/formats.ts";
-import type { SeriesPart } from "../../rdb/rdb-series.ts";
+import type { SeriesPart } from "../../rdb/series/rdb-series.ts";
 import type { Job, Steps } from "../../store/jobs/job.ts";
 import { StagedParts } from "../../store/jobs/staged-parts.ts";
 import type { Series } from "../../store/types/series/series.ts";

@@ -3,11 +3,15 @@
 import { unreachable } from "../../base/assert.ts";
 import {
   BLOOM_TYPE,
+  CUCKOO_TYPE,
   type DataType,
   JSON_TYPE,
   SERIES_TYPE,
+  type SketchType,
+  sketchRows,
   VECTOR_SET_TYPE,
 } from "../../base/record/data-types.ts";
+import { SKETCH_KINDS } from "../../base/record/sketch-shape.ts";
 import { ensure } from "../../rdb/byte-reader.ts";
 import { REDIS_70, REDIS_72 } from "../../rdb/rdb-dialects.ts";
 import { RdbType } from "../../rdb/rdb-reader.ts";
@@ -23,6 +27,7 @@ import { loadDocument } from "../../store/types/json/whole-text.ts";
 import { openSelected } from "../shared/job-sources.ts";
 import { buildCollection, type CollectionValue } from "./collection-restore.ts";
 import { buildSeries } from "./series-restore.ts";
+import { buildSketch } from "./sketch-codec.ts";
 import { buildStream, checkStream } from "./stream-restore.ts";
 import type { ValueFacts, ValueOutput } from "./value-writer.ts";
 import { buildVectorSet, LINKING_WORK } from "./vector-set-codec.ts";
@@ -173,6 +178,19 @@ const CODECS: ValueCodecs = {
       return yield* buildVectorSet(job, store, payload.readAgain().elements);
     },
   },
+  ...sketchRows<ValueCodec<RdbValue<SketchType>>>((type) => ({
+    ...OF_MODULE,
+    count: ({ sketches }) => ({
+      count: sketches.open(SKETCH_KINDS[type])!.bodyBytes,
+      fieldExpiry: 0,
+    }),
+    write: (values, facts) => values.sketch(facts, type),
+    build: ({ job }, { elements }) => buildSketch(job, elements),
+    *restore({ job }, { elements }, payload) {
+      for (const _ of elements) yield;
+      return yield* buildSketch(job, payload.readAgain().elements);
+    },
+  })),
   [SERIES_TYPE]: {
     ...OF_MODULE,
     count: ({ series }) => ({ count: series.open().count, fieldExpiry: 0 }),
@@ -213,6 +231,8 @@ export function factsOf(store: Store, key: Buffer): ValueFacts | undefined {
 export function inputOf(value: Exclude<RdbValue, { type: "string" }>): ValueInput<RdbValue> {
   if (value.type === "vector set") return CODECS[VECTOR_SET_TYPE];
   if (value.type === "JSON document") return CODECS[JSON_TYPE];
+  // All sketches are built alike.
+  if (value.type === "sketch") return CODECS[CUCKOO_TYPE];
   if (value.type === "Bloom filter") return CODECS[BLOOM_TYPE];
   if (value.type === "time series") return CODECS[SERIES_TYPE];
   return CODECS[value.type === "sorted set" ? "zset" : value.type];

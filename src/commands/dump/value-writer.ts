@@ -10,11 +10,13 @@
  */
 
 import { BloomShape } from "../../base/record/bloom-shape.ts";
+import type { SketchType } from "../../base/record/data-types.ts";
 import { SAMPLE_TIME_MAX } from "../../base/record/series-shape.ts";
+import { SKETCH_KINDS, type SketchKind } from "../../base/record/sketch-shape.ts";
 import { wrapDocument, wrapFilter } from "../../rdb/module-values.ts";
 import type { RdbDialect } from "../../rdb/rdb-dialects.ts";
-import { type SeriesOutline, SeriesWriter } from "../../rdb/rdb-series.ts";
 import type { RdbWriter } from "../../rdb/rdb-writer.ts";
+import { type SeriesOutline, SeriesWriter } from "../../rdb/series/rdb-series.ts";
 import type { Job, Outlet, Steps } from "../../store/jobs/job.ts";
 import type { Store } from "../../store/store.ts";
 import type { Hash } from "../../store/types/collections/hash.ts";
@@ -23,6 +25,7 @@ import type { SortedSet } from "../../store/types/collections/sorted-set.ts";
 import { writeDocument } from "../../store/types/json/whole-text.ts";
 import { Samples } from "../../store/types/series/runs.ts";
 import { openSource, type SourceElements } from "../shared/job-sources.ts";
+import { writeSketch } from "./sketch-codec.ts";
 import { StreamWriter } from "./stream-writer.ts";
 import { writeVectorSet } from "./vector-set-codec.ts";
 
@@ -127,6 +130,22 @@ export class ValueWriter {
     const read: ReadSlice = (from, to, slice) =>
       store.filter.open().read(from, slice.subarray(0, to - from));
     yield* wrapFilter(writer, shape!, (bytes) => this.#nextBytes(key, bytes, read));
+  }
+
+  sketch({ key }: ValueFacts, type: SketchType): Steps {
+    const { store, job, writer, outlet } = this.#parts;
+    const open = <Field extends string>(kind: SketchKind<Field>) => {
+      job.select(key);
+      return store.sketches.open(kind)!;
+    };
+    const read: ReadSlice = (from, to, slice) =>
+      slice.set(open(SKETCH_KINDS[type]).read(from, to - from));
+    return writeSketch(type, {
+      writer,
+      outlet,
+      open,
+      body: (bytes) => this.#nextBytes(key, bytes, read),
+    });
   }
 
   *series({ key, count }: ValueFacts): Steps {

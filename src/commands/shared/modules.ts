@@ -1,12 +1,12 @@
 /** The modules of Redis whose commands are built in. Libraries look for them before they send such a command. */
 import type { ReplyWriter } from "../../resp/reply-writer.ts";
 
-/** `category` is the ACL category of a module's commands. */
+/** `categories` are the ACL categories of a module's commands. */
 export const MODULES = [
-  { name: "ReJSON", version: 20803, category: "json" },
-  { name: "bf", version: 20802, category: "bloom" },
-  { name: "search", version: 21005, category: "search" },
-  { name: "timeseries", version: 11202, category: "timeseries" },
+  { name: "ReJSON", version: 20803, categories: ["json"] },
+  { name: "bf", version: 20802, categories: ["bloom", "cuckoo", "cms", "topk", "tdigest"] },
+  { name: "search", version: 21005, categories: ["search"] },
+  { name: "timeseries", version: 11202, categories: ["timeseries"] },
 ] as const;
 
 /** For MODULE LIST and HELLO. */

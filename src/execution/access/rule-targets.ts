@@ -8,7 +8,7 @@ import { COMMAND_COUNT, COMMANDS } from "../table/command-table.ts";
 /** In the order of ACL CAT. */
 export const CATEGORIES: readonly string[] = `keyspace read write set sortedset list hash string
   bitmap hyperloglog geo stream pubsub admin fast slow blocking dangerous connection transaction
-  scripting json bloom search timeseries`.split(/\s+/);
+  scripting json bloom cuckoo cms topk tdigest search timeseries`.split(/\s+/);
 
 export interface RuleTarget {
   /** The id in the command table. Commands that dkv lacks have the ids after its last one. */
@@ -21,7 +21,7 @@ export interface RuleTarget {
 
 /** Commands and categories of Redis 8 and Valkey 9 that dkv lacks. */
 const OF_LATER_RELEASES = new Set(
-  `@array @cms @cuckoo @graph @tdigest @topk
+  `@array @graph
   arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen armget armset
   arnext arop arring arscan arseek arset client|capa client|import-source clusterscan
   cluster|cancelslotmigrations cluster|flushslot cluster|getslotmigrations cluster|migrateslots

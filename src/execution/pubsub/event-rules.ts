@@ -280,6 +280,12 @@ const RULES: readonly (readonly [commands: string, rule: EventRule])[] = [
   ["json.forget", written("d", "json.del")],
   ["vadd vrem vsetattr", none],
   ["bf.reserve bf.add bf.madd bf.insert bf.loadchunk", none],
+  [
+    "cf.reserve cf.add cf.addnx cf.insert cf.insertnx cf.del cf.compact cf.loadchunk cf._load",
+    none,
+  ],
+  ["cms.initbydim cms.initbyprob cms.incrby cms.merge topk.reserve topk.add topk.incrby", none],
+  ["tdigest.create tdigest.add tdigest.merge tdigest.reset", none],
 
   ["ts.create", always("d", "ts.create")],
   ["ts.alter", always("d", "ts.alter")],

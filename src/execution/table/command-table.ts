@@ -315,7 +315,7 @@ export const TOP_LEVEL_COMMANDS: readonly CommandSpec[] = COMMANDS.filter(
 
 const ownName = (spec: CommandSpec): string => spec.name.slice(spec.name.indexOf("|") + 1);
 
-const TABLE_BITS = 11;
+const TABLE_BITS = 12;
 const TABLE_SIZE = 1 << TABLE_BITS;
 const NO_CONTAINER = 0xffff;
 const SLOT_IDS = new Uint16Array(TABLE_SIZE);

@@ -1,4 +1,4 @@
-/** The commands that Redis has in its modules for JSON, Bloom filters, search and time series, in the forms of COMMAND INFO and COMMAND DOCS. */
+/** The commands that Redis has in its modules for JSON, Bloom filters, sketches, search and time series, in the forms of COMMAND INFO and COMMAND DOCS. */
 import type { AddedCommand } from "./raw-command.ts";
 
 interface Argument {
@@ -43,6 +43,9 @@ function row(arity: number, flags: string, summary: string, ...others: Argument[
   return { arity, flags, summary, arguments: [KEY, ...others], keys: [1, 1, 1] };
 }
 
+/** The further keys of a command with the flag `movablekeys`. */
+const COUNTED_SOURCES = { flags: "RO access", begin: 2, keynum: [0, 1] } as const;
+
 function commandsOf(group: string, complexity: string, rows: Record<string, Row>): AddedCommand[] {
   return Object.entries(rows).map(([name, { arity, flags, keys, ...docs }]) => {
     const [begin, last, step] = keys;
@@ -51,7 +54,14 @@ function commandsOf(group: string, complexity: string, rows: Record<string, Row>
     const keySpec = { flags: access, begin, last: last < 0 ? last : last - begin, step, limit: 0 };
     const acl = `${isRead ? "read" : "write"} ${flags.endsWith("fast") ? "fast" : "slow"} ${group}`;
     return {
-      info: { name, arity, flags, acl, keys, keySpecs: [keySpec] },
+      info: {
+        name,
+        arity,
+        flags,
+        acl,
+        keys,
+        keySpecs: flags.includes("movablekeys") ? [keySpec, COUNTED_SOURCES] : [keySpec],
+      },
       docs: { summary: docs.summary, since: "8.0.0", group, complexity, arguments: docs.arguments },
       help: [],
     };
@@ -147,6 +157,121 @@ export const BLOOM_COMMANDS = commandsOf("bloom", BLOOM_WORK, {
   "bf.reserve": row(-4, `${GROWS} fast`, "Create an empty filter", ...SIZE, ...GROWTH),
   "bf.scandump": row(3, READS, "Return the next chunk of a filter", integer("iterator")),
 });
+
+const INSERTED = [option(integer("capacity")), optional(token("nocreate")), ...ITEMS];
+const CUCKOO_SETTINGS = ["bucketsize", "maxiterations", "expansion"].map((name) =>
+  option(integer(name)),
+);
+const INCREMENTS = many(block("items", ITEM, integer("increment")));
+const MERGES = `${GROWS} movablekeys`;
+const SOURCE = { ...KEY, name: "source", key_spec_index: 1 };
+const SOURCES = [integer("numkeys"), many(SOURCE)];
+const ROWS = [integer("width"), integer("depth")];
+const COMPRESSION = option(integer("compression"));
+const DOUBLES = many(double("value"));
+const RANKS = many(integer("rank"));
+
+export const SKETCH_COMMANDS: readonly AddedCommand[] = [
+  ...commandsOf("cuckoo", "O(F) for each item, where F is the number of filters", {
+    "cf._load": row(
+      5,
+      GROWS,
+      "Internal: import a part of a sketch",
+      text("type"),
+      integer("offset"),
+      text("data"),
+    ),
+    "cf.add": row(3, GROWS, "Add an item to a filter", ITEM),
+    "cf.addnx": row(3, GROWS, "Add an item unless the filter may have it", ITEM),
+    "cf.compact": row(2, SHRINKS, "Move items into older filters"),
+    "cf.count": row(3, `${READS} fast`, "Estimate how often a filter has an item", ITEM),
+    "cf.debug": row(2, `${READS} fast`, "Describe a filter in one line"),
+    "cf.del": row(3, SHRINKS, "Delete an item once", ITEM),
+    "cf.exists": row(3, `${READS} fast`, "Test whether a filter may have an item", ITEM),
+    "cf.info": row(2, `${READS} fast`, "Describe a filter"),
+    "cf.insert": row(-4, GROWS, "Create a filter and add items", ...INSERTED),
+    "cf.insertnx": row(-4, GROWS, "Create a filter and add the items that it lacks", ...INSERTED),
+    "cf.loadchunk": row(4, GROWS, "Load a chunk of CF.SCANDUMP", integer("iterator"), text("data")),
+    "cf.mexists": row(-3, READS, "Test whether a filter may have items", many(ITEM)),
+    "cf.reserve": row(
+      -3,
+      `${GROWS} fast`,
+      "Create an empty filter",
+      integer("capacity"),
+      ...CUCKOO_SETTINGS,
+    ),
+    "cf.scandump": row(3, READS, "Return the next chunk of a filter", integer("iterator")),
+  }),
+  ...commandsOf("cms", "O(D) for each item, where D is the depth; a merge visits all counters", {
+    "cms.incrby": row(-4, GROWS, "Increase the counts of items", INCREMENTS),
+    "cms.info": row(2, `${READS} fast`, "Describe a sketch"),
+    "cms.initbydim": row(4, `${GROWS} fast`, "Create a sketch of a size", ...ROWS),
+    "cms.initbyprob": row(
+      4,
+      `${GROWS} fast`,
+      "Create a sketch for a tolerance",
+      double("error"),
+      double("probability"),
+    ),
+    "cms.merge": row(
+      -4,
+      MERGES,
+      "Store the sum of sketches",
+      ...SOURCES,
+      option(many(integer("weights"))),
+    ),
+    "cms.query": row(-3, READS, "Estimate the counts of items", many(ITEM)),
+  }),
+  ...commandsOf("topk", "O(K + D) for each item, where D is the depth", {
+    "topk.add": row(-3, GROWS, "Count items once", many(ITEM)),
+    "topk.count": row(-3, READS, "Estimate the counts of items", many(ITEM)),
+    "topk.incrby": row(-4, GROWS, "Increase the counts of items", INCREMENTS),
+    "topk.info": row(2, `${READS} fast`, "Describe a Top-K"),
+    "topk.list": row(-2, READS, "List the most frequent items", optional(token("withcount"))),
+    "topk.query": row(-3, READS, "Test whether items are among the most frequent", many(ITEM)),
+    "topk.reserve": row(
+      -3,
+      `${GROWS} fast`,
+      "Create an empty Top-K",
+      integer("topk"),
+      optional(block("size", ...ROWS, double("decay"))),
+    ),
+  }),
+  ...commandsOf("tdigest", "O(C log C) at most for each digest, where C is the compression", {
+    "tdigest.add": row(-3, GROWS, "Add samples", DOUBLES),
+    "tdigest.byrank": row(-3, READS, "Estimate the values at ranks", RANKS),
+    "tdigest.byrevrank": row(-3, READS, "Estimate the values at ranks from the top", RANKS),
+    "tdigest.cdf": row(-3, READS, "Estimate the shares of samples below values", DOUBLES),
+    "tdigest.create": row(-2, `${GROWS} fast`, "Create an empty digest", COMPRESSION),
+    "tdigest.info": row(2, `${READS} fast`, "Describe a digest"),
+    "tdigest.max": row(2, `${READS} fast`, "Return the largest sample"),
+    "tdigest.merge": row(
+      -4,
+      MERGES,
+      "Add digests to another",
+      ...SOURCES,
+      COMPRESSION,
+      optional(token("override")),
+    ),
+    "tdigest.min": row(2, `${READS} fast`, "Return the smallest sample"),
+    "tdigest.quantile": row(
+      -3,
+      READS,
+      "Estimate the values at quantiles",
+      many(double("quantile")),
+    ),
+    "tdigest.rank": row(-3, READS, "Estimate the ranks of values", DOUBLES),
+    "tdigest.reset": row(2, `${GROWS} fast`, "Remove all samples"),
+    "tdigest.revrank": row(-3, READS, "Estimate the ranks of values from the top", DOUBLES),
+    "tdigest.trimmed_mean": row(
+      4,
+      READS,
+      "Estimate the mean between two quantiles",
+      double("low_cut_quantile"),
+      double("high_cut_quantile"),
+    ),
+  }),
+];
 
 /** For commands that use an index, and have no keys. Their reads lack the flag `readonly`, since a replica does not answer them. */
 const keylessCommand =

@@ -9,6 +9,7 @@ import {
   JSON_COMMANDS,
   SEARCH_COMMANDS,
   SERIES_COMMANDS,
+  SKETCH_COMMANDS,
   VECTOR_SET_COMMANDS,
 } from "./module-commands.ts";
 import type { AddedCommand, RawCommand } from "./raw-command.ts";
@@ -237,6 +238,7 @@ const FINALIZE: AddedCommand = {
 export const OWN_COMMANDS: readonly AddedCommand[] = [
   ...VECTOR_SET_COMMANDS,
   ...BLOOM_COMMANDS,
+  ...SKETCH_COMMANDS,
   CLIENT_READS,
   ...CLUSTER_COMMANDS,
   COMPACT,

@@ -23,7 +23,8 @@ export const takesLongArguments = among(`echo ping publish cluster|functions fun
 export const keepsArguments = among(`watch migrate subscribe psubscribe ssubscribe
   sunion sunionstore sinter sinterstore sintercard sdiff sdiffstore
   zunion zunionstore zinter zinterstore zintercard zdiff zdiffstore
-  json.mget json.mset json.arrappend json.arrinsert ts.madd`);
+  json.mget json.mset json.arrappend json.arrinsert ts.madd
+  cms.merge topk.add topk.incrby tdigest.quantile tdigest.cdf tdigest.byrank tdigest.byrevrank`);
 /** These lack the flag `fast`, but are too frequent for each call to be timed. */
 export const isFrequent = among("set setex psetex del ping echo subscribe unsubscribe");
 

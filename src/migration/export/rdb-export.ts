@@ -35,6 +35,7 @@ import type { ScanPage } from "../../store/keyspace/scan.ts";
 import type { ReadOnlyStore } from "../../store/open-read-only.ts";
 import type { Store } from "../../store/store.ts";
 import { PageContent } from "../../store/types/collections/page.ts";
+import { hasSparseParts } from "../../store/types/collections/root.ts";
 import { ExpiryCommands } from "./expiry-commands.ts";
 import { describeKey, ExportError } from "./export-error.ts";
 import type { ExportSource } from "./export-source.ts";
@@ -292,7 +293,7 @@ class RdbExport {
     }
     this.#hasVectorSets ||= facts?.content === PageContent.VECTOR_SET;
     this.#hasDocuments ||= facts?.content === PageContent.JSON;
-    this.#hasFilters ||= facts?.content === PageContent.BLOOM;
+    this.#hasFilters ||= hasSparseParts(facts?.content ?? 0);
     this.#hasSeries ||= facts?.content === PageContent.SERIES;
     const keepsExpiries = dialect.fieldExpiries !== undefined || this.#commands !== undefined;
     if (facts !== undefined && facts.fieldExpiry !== 0 && !keepsExpiries)
@@ -345,7 +346,9 @@ class RdbExport {
     if (this.#hasDocuments)
       note("the file has JSON documents: the server that loads it needs a module for JSON");
     if (this.#hasFilters)
-      note("the file has Bloom filters: the server that loads it needs Redis's module for them");
+      note(
+        "the file has Bloom filters or sketches: the server that loads it needs Redis's module for them",
+      );
     if (this.#hasSeries)
       note(
         "the file has time series: the server that loads it needs RedisTimeSeries 1.12 or later, and 8.6 for NaN",

@@ -6,13 +6,16 @@
  */
 
 import { missingCase } from "../../base/assert.ts";
+import type { ModuleType } from "../../base/record/data-types.ts";
 import { CHUNK_BYTES } from "../../base/record/record.ts";
 import { textsOf } from "../../base/record/series-shape.ts";
+import { shapeBytesOf } from "../../base/record/sketch-shape.ts";
 import type { FilterPart } from "../../rdb/module-values.ts";
-import type { SeriesPart } from "../../rdb/rdb-series.ts";
+import type { SketchPart } from "../../rdb/rdb-sketches.ts";
 import { bytesOfStrings, type StreamPart } from "../../rdb/rdb-stream.ts";
 import type { RdbValue } from "../../rdb/rdb-values.ts";
 import type { SetEntry } from "../../rdb/rdb-vector-set.ts";
+import type { SeriesPart } from "../../rdb/series/rdb-series.ts";
 import { SHORT_KEY_BYTES_MAX } from "../../store/records/long-keys.ts";
 import type { Store } from "../../store/store.ts";
 import { partsFor } from "../../store/types/bloom/bloom-record.ts";
@@ -127,10 +130,15 @@ export class ValueSurvey {
       for (const { member } of value.elements) yield this.#addName(member, 0, true);
     else if (value.type === "set")
       for (const member of value.elements) yield this.#addName(member, 0, false);
-    else if (value.type === "JSON document") yield* this.#addDocument(value.elements);
+    else yield* this.#addModuleValue(value);
+  }
+
+  *#addModuleValue(value: RdbValue<ModuleType>): Generator<void> {
+    if (value.type === "JSON document") yield* this.#addDocument(value.elements);
     else if (value.type === "Bloom filter") yield* this.#addFilter(value.elements);
     else if (value.type === "time series") yield* this.#addSeries(value.elements);
     else if (value.type === "vector set") yield* this.#addVectorSet(value.elements);
+    else if (value.type === "sketch") yield* this.#addSketch(value.elements);
     else missingCase(value);
   }
 
@@ -146,6 +154,13 @@ export class ValueSurvey {
       const { length } = part.kind === "bits" ? part.bytes : part.shape;
       yield this.#addParts(length, partsFor(length));
     }
+  }
+
+  *#addSketch(parts: Iterable<SketchPart>): Generator<void> {
+    for (const part of parts)
+      yield part.kind === "bits"
+        ? this.#addParts(part.bytes.length, 0)
+        : this.#addParts(shapeBytesOf(part.of), partsFor(part.of.bodyBytes(part.shape)));
   }
 
   *#addSeries(parts: Iterable<SeriesPart>): Generator<void> {

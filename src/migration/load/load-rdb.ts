@@ -35,7 +35,7 @@ import type { ImportReport } from "../../rdb/import-report.ts";
 import { type Obstacle, shownKey, UnheldValue } from "../../rdb/obstacles.ts";
 import { RdbFile, type RdbKey, StringBatch } from "../../rdb/rdb-file.ts";
 import type { RdbIndex } from "../../rdb/search-indexes.ts";
-import { unheldSeries } from "../../rdb/series-rules.ts";
+import { unheldSeries } from "../../rdb/series/series-rules.ts";
 import { indexesOf } from "../../search/index/indexes.ts";
 import type { Job, Steps } from "../../store/jobs/job.ts";
 import { LONG_ELEMENTS } from "../../store/jobs/jobs.ts";

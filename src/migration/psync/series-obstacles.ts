@@ -12,7 +12,11 @@ import {
 } from "../../base/record/series-shape.ts";
 import { keySlotOf, type SlotHash } from "../../base/slots/slot.ts";
 import { type Obstacles, shownKey } from "../../rdb/obstacles.ts";
-import { LATE_SAMPLE, NAN_FOR_OLD_TARGET, UNKNOWN_AGGREGATION } from "../../rdb/series-rules.ts";
+import {
+  LATE_SAMPLE,
+  NAN_FOR_OLD_TARGET,
+  UNKNOWN_AGGREGATION,
+} from "../../rdb/series/series-rules.ts";
 import type { EncodedCommand } from "./encoded-command.ts";
 
 const SAMPLE_WORDS = 3;

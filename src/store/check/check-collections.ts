@@ -12,8 +12,12 @@ import { missingCase } from "../../base/assert.ts";
 import { latin1Of, wordAt } from "../../base/bytes/bytes.ts";
 import {
   BLOOM_TYPE,
+  COUNT_MIN_TYPE,
+  CUCKOO_TYPE,
+  DIGEST_TYPE,
   JSON_TYPE,
   SERIES_TYPE,
+  TOP_K_TYPE,
   VECTOR_SET_TYPE,
 } from "../../base/record/data-types.ts";
 import { orderHash } from "../../base/record/order-hash.ts";
@@ -54,7 +58,13 @@ import {
   SCORE_BYTES,
   scoreAt,
 } from "../types/collections/page.ts";
-import { decodeRoot, LOST_CONTENT, partCount, type Root } from "../types/collections/root.ts";
+import {
+  decodeRoot,
+  hasSparseParts,
+  LOST_CONTENT,
+  partCount,
+  type Root,
+} from "../types/collections/root.ts";
 import { keyScoreAt } from "../types/collections/sorted-set.ts";
 import { DocumentTally } from "./check-json.ts";
 import { SeriesTally } from "./check-series.ts";
@@ -237,7 +247,7 @@ interface OwnTally {
   readonly problem: string | undefined;
 }
 
-/** The parts of a Bloom filter (bloom/bloom-record.ts). */
+/** The parts of a Bloom filter or a sketch (bloom/bloom-record.ts). */
 class FilterTally implements OwnTally {
   #partCount = 0;
   #highest = -1;
@@ -301,6 +311,10 @@ class Tally {
       case VECTOR_SET_TYPE:
         return this.#vectorSet;
       case BLOOM_TYPE:
+      case COUNT_MIN_TYPE:
+      case CUCKOO_TYPE:
+      case DIGEST_TYPE:
+      case TOP_K_TYPE:
         return this.#filter;
       case "hash":
       case "list":
@@ -453,7 +467,7 @@ class Tally {
     // The numbers of its side parts have gaps.
     if (content === PageContent.VECTOR_SET) return this.#vectorSet.problem;
     // A filter has no records for parts that are all zeros.
-    const expected = content === PageContent.BLOOM ? count : partCount(root);
+    const expected = hasSparseParts(content) ? count : partCount(root);
     if (this.parts !== expected) return `${this.parts} pages instead of ${expected}`;
     const own = this.ownTallyOf(root);
     if (own !== undefined) return own.problem;

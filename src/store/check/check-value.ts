@@ -6,6 +6,7 @@ import type { RecordView } from "../../lsm/keys/order-key.ts";
 import { isSoundFilter } from "../types/bloom/bloom-record.ts";
 import { PageContent, pageProblem } from "../types/collections/page.ts";
 import { contentOf } from "../types/collections/root.ts";
+import { isSoundSketch, sketchKindOf } from "../types/sketches/sketch-record.ts";
 import { packedProblem } from "./check-json.ts";
 import { isSoundSeriesRoot } from "./check-series.ts";
 import { isBrokenStreamRecord } from "./check-stream.ts";
@@ -20,6 +21,11 @@ type RecordValue = Pick<
 export function valueProblem(record: RecordValue): string | undefined {
   const { type, bytes, subKeyEnd, valueStart, valueEnd } = record;
   const content = contentOf(record);
+  const kind = sketchKindOf(content);
+  if (kind !== undefined)
+    return isSoundSketch(kind, type, Buffer.from(bytes.subarray(valueStart, valueEnd)))
+      ? undefined
+      : "a malformed sketch";
   if (content === PageContent.BLOOM)
     return isSoundFilter(type, bytes.subarray(valueStart, valueEnd))
       ? undefined

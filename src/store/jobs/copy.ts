@@ -6,7 +6,7 @@ import { RecordView } from "../../lsm/keys/order-key.ts";
 import { partsUnderOtherKey, refuseLongKey, refuseMoreParts } from "../records/long-keys.ts";
 import { LEAF_BYTES } from "../types/collections/ordered-pages.ts";
 import { PageContent } from "../types/collections/page.ts";
-import { decodeRoot, partCount, partNumberAt } from "../types/collections/root.ts";
+import { decodeRoot, hasSparseParts, partCount, partNumberAt } from "../types/collections/root.ts";
 import type { BuiltCollection } from "./builders.ts";
 import type { Job } from "./job.ts";
 import type { JobPlan } from "./jobs.ts";
@@ -58,7 +58,7 @@ export function copyPlan(
   if (found.type === RecordType.CHUNKED) return stringCopyPlan(found, source, target);
   const root = decodeRoot(found.bytes, found.valueStart);
   // A filter writes its empty parts later, without another check.
-  if (root.content === PageContent.BLOOM) refuseMoreParts(target.length, 0, partCount(root));
+  if (hasSparseParts(root.content)) refuseMoreParts(target.length, 0, partCount(root));
   return {
     sources: [source],
     target,

@@ -5,9 +5,11 @@ import {
   type DataType,
   JSON_TYPE,
   SERIES_TYPE,
+  sketchRows,
   VECTOR_SET_TYPE,
 } from "../../base/record/data-types.ts";
 import { RecordType } from "../../base/record/record.ts";
+import { SKETCH_KINDS } from "../../base/record/sketch-shape.ts";
 import { mayBeUnswept } from "../../base/record/unswept-roots.ts";
 import { exactlyIntegerAt } from "../../base/text/integer.ts";
 import type { RecordView } from "../../lsm/keys/order-key.ts";
@@ -18,6 +20,8 @@ import { EncodingFlag, PageContent } from "../types/collections/page.ts";
 import { contentOf, LOST_CONTENT, ROOT_ENCODING_OFFSET } from "../types/collections/root.ts";
 import type { JsonDocument } from "../types/json/document.ts";
 import type { Series } from "../types/series/series.ts";
+import type { Sketches } from "../types/sketches/sketch.ts";
+import { SKETCH_CONTENTS } from "../types/sketches/sketch-record.ts";
 import type { Stream } from "../types/streams/stream.ts";
 import type { Strings } from "../types/strings/strings.ts";
 import type { VectorSet } from "../types/vector-sets/vector-set.ts";
@@ -31,6 +35,7 @@ const EMBEDDED_BYTES_MAX = 44;
 export interface FoundValue {
   readonly found: RecordView;
   readonly filter: BloomFilter;
+  readonly sketches: Sketches;
   readonly strings: Strings;
   readonly collections: Collections;
   readonly stream: Stream;
@@ -135,6 +140,11 @@ const ROWS: Readonly<Record<ValueType["name"], ValueTypeRow>> = {
     encoding: () => "raw",
     bytes: ({ vectorSet }) => vectorSet.open().byteLength,
   },
+  ...sketchRows<ValueTypeRow>((type) => ({
+    content: SKETCH_CONTENTS[type],
+    encoding: () => "raw",
+    bytes: ({ sketches }) => sketches.open(SKETCH_KINDS[type])!.byteLength,
+  })),
   damaged: {
     content: LOST_CONTENT,
     encoding: () => "damaged",

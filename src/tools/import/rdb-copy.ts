@@ -23,10 +23,10 @@ import {
 } from "../../rdb/obstacles.ts";
 import { RdbFile, type RdbKey } from "../../rdb/rdb-file.ts";
 import { RDB_VERSION } from "../../rdb/rdb-reader.ts";
-import type { SeriesPart } from "../../rdb/rdb-series.ts";
 import type { RdbValue } from "../../rdb/rdb-values.ts";
 import { NEWER_SOURCE_HINT } from "../../rdb/redis-files.ts";
 import type { RdbIndex } from "../../rdb/search-indexes.ts";
+import type { SeriesPart } from "../../rdb/series/rdb-series.ts";
 import type { Words } from "../../resp/request-encoder.ts";
 import { checkPathBytes, pathLengths } from "./document-commands.ts";
 import type { ImportPass } from "./import-pass.ts";

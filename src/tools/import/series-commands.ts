@@ -7,8 +7,8 @@ import { formatShortest } from "../../base/text/double.ts";
 import { whyNoLink } from "../../migration/psync/series-obstacles.ts";
 import type { Obstacles } from "../../rdb/obstacles.ts";
 import type { RdbKey } from "../../rdb/rdb-file.ts";
-import { outlinePayload, type SeriesPart } from "../../rdb/rdb-series.ts";
-import { NAN_FOR_OLD_TARGET, unheldSeries } from "../../rdb/series-rules.ts";
+import { outlinePayload, type SeriesPart } from "../../rdb/series/rdb-series.ts";
+import { NAN_FOR_OLD_TARGET, unheldSeries } from "../../rdb/series/series-rules.ts";
 import type { Words } from "../../resp/request-encoder.ts";
 import type { TargetFacts } from "./target-facts.ts";
 

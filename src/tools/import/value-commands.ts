@@ -6,6 +6,7 @@
  */
 
 import { missingCase } from "../../base/assert.ts";
+import { writeShape } from "../../base/record/sketch-shape.ts";
 import { keySlotOf, type SlotHash } from "../../base/slots/slot.ts";
 import { type NamedEntry, NO_PRODUCERS } from "../../base/stream-producers.ts";
 import { TEMPORARY_PREFIX } from "../../base/temporary-keys.ts";
@@ -14,6 +15,7 @@ import { encodeElement, encodeShape } from "../../base/vectors/set-shape.ts";
 import { checksumBytes, crc64 } from "../../rdb/crc64.ts";
 import type { FilterPart } from "../../rdb/module-values.ts";
 import { LENGTH_64, RdbType } from "../../rdb/rdb-reader.ts";
+import type { SketchPart } from "../../rdb/rdb-sketches.ts";
 import { type StreamPart, streamIdText } from "../../rdb/rdb-stream.ts";
 import type { RdbField, RdbValue } from "../../rdb/rdb-values.ts";
 import type { SetEntry } from "../../rdb/rdb-vector-set.ts";
@@ -194,10 +196,15 @@ function* streamCommands(key: Word, read: () => Iterable<StreamPart>): Generator
 }
 
 /** Loads the bits of one layer from byte `offset` of a filter on. */
-export function* bitCommands(key: Word, offset: number, bits: Buffer): Generator<Words> {
+export function* bitCommands(
+  key: Word,
+  offset: number,
+  bits: Buffer,
+  prefix = "BF",
+): Generator<Words> {
   for (let at = 0; at < bits.length; at += PART_BYTES) {
     const part = bits.subarray(at, at + PART_BYTES);
-    yield ["BF.LOADCHUNK", key, `${1 + offset + at + part.length}`, part];
+    yield [`${prefix}.LOADCHUNK`, key, `${1 + offset + at + part.length}`, part];
   }
 }
 
@@ -208,6 +215,21 @@ function* filterCommands(key: Word, read: () => Iterable<FilterPart>): Generator
   for (const part of read()) {
     if (part.kind !== "bits") continue;
     yield* bitCommands(key, offset, part.bytes);
+    offset += part.bytes.length;
+  }
+}
+
+function* sketchCommands(key: Word, read: () => Iterable<SketchPart>): Generator<Words> {
+  let type = "";
+  for (const part of read()) {
+    if (part.kind !== "shape") continue;
+    type = part.of.type;
+    yield ["CF._LOAD", key, type, "-1", writeShape(part.of, part.shape)];
+  }
+  let offset = 0;
+  for (const part of read()) {
+    if (part.kind !== "bits") continue;
+    yield ["CF._LOAD", key, type, `${offset}`, part.bytes];
     offset += part.bytes.length;
   }
 }
@@ -227,7 +249,7 @@ export function* vectorCommands(key: Word, entries: Iterable<SetEntry>): Generat
   }
 }
 
-/** `read` returns the value from its start. Streams and filters are read twice. */
+/** `read` returns the value from its start. Streams, filters and sketches are read twice. */
 export function* valueCommands(key: Word, read: () => RdbValue): Generator<Words> {
   const value = read();
   switch (value.type) {
@@ -241,6 +263,8 @@ export function* valueCommands(key: Word, read: () => RdbValue): Generator<Words
       return yield* documentCommands(key, value.elements);
     case "Bloom filter":
       return yield* filterCommands(key, () => (read() as typeof value).elements);
+    case "sketch":
+      return yield* sketchCommands(key, () => (read() as typeof value).elements);
     case "time series":
       return yield* seriesCommands(key, value.elements);
     case "vector set":

@@ -8,9 +8,9 @@ import {
   type SeriesRule,
   type SeriesShape,
 } from "../../base/record/series-shape.ts";
-import { checkShape } from "../../rdb/rdb-series.ts";
-import type { SampleList } from "../../rdb/series-chunks.ts";
-import { LATE_SAMPLE, NO_BUCKET, UNKNOWN_AGGREGATION } from "../../rdb/series-rules.ts";
+import { checkShape } from "../../rdb/series/rdb-series.ts";
+import type { SampleList } from "../../rdb/series/series-chunks.ts";
+import { LATE_SAMPLE, NO_BUCKET, UNKNOWN_AGGREGATION } from "../../rdb/series/series-rules.ts";
 import { itemsOf, mapOf } from "../client/reply-value.ts";
 import { type RemoteValue, scoreOf } from "./remote-value.ts";
 

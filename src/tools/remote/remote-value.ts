@@ -4,11 +4,14 @@ import {
   type DataType,
   isDataType,
   isModuleType,
+  isSketchType,
   type ModuleType,
   SERIES_TYPE,
+  SKETCH_PREFIXES,
   VECTOR_SET_TYPE,
 } from "../../base/record/data-types.ts";
 import { EXPIRY_MAX } from "../../base/record/record.ts";
+import { CELL_BYTES } from "../../base/record/sketch-shape.ts";
 import { isUnknownCommand, itemsOf, mapOf, type ReplyValue } from "../client/reply-value.ts";
 import type { ByteWords } from "./node-link.ts";
 import type { KeyPlace, RemoteKeyspace } from "./remote-keyspace.ts";
@@ -136,6 +139,14 @@ export class RemoteValue {
   }
 
   async #moduleBytes(type: ModuleType): Promise<number> {
+    if (isSketchType(type)) {
+      const info = mapOf<number>(await this.read(`${SKETCH_PREFIXES[type]}.INFO`));
+      return (
+        info.get("Size") ??
+        info.get("Memory usage") ??
+        info.get("width")! * info.get("depth")! * CELL_BYTES
+      );
+    }
     if (type === BLOOM_TYPE) return Number(mapOf(await this.read("BF.INFO")).get("Size"));
     if (type === SERIES_TYPE) return Number(mapOf(await this.read("TS.INFO")).get("memoryUsage"));
     if (type === VECTOR_SET_TYPE) return Number(await this.read("VCARD")) * UNMEASURED_BYTES;
@@ -152,14 +163,14 @@ export class RemoteValue {
     return text as string;
   }
 
-  /** Returns the shape of a Bloom filter (base/record/bloom-shape.ts). */
-  async filterShape(): Promise<string> {
-    return itemsOf<string>(await this.read("BF.SCANDUMP", "0"))[1]!;
+  /** Returns the shape of a Bloom filter (base/record/bloom-shape.ts), or the header of a cuckoo filter. */
+  async filterShape(prefix = "BF"): Promise<string> {
+    return itemsOf<string>(await this.read(`${prefix}.SCANDUMP`, "0"))[1] ?? "";
   }
 
   /** Returns bits of one layer from byte `offset` of a filter on, as many as the server chooses; "" after the last layer. */
-  async filterBits(offset: number): Promise<string> {
-    return itemsOf<string | null>(await this.read("BF.SCANDUMP", `${offset + 1}`))[1] ?? "";
+  async filterBits(offset: number, prefix = "BF"): Promise<string> {
+    return itemsOf<string | null>(await this.read(`${prefix}.SCANDUMP`, `${offset + 1}`))[1] ?? "";
   }
 
   /** Returns the reply of GET or DUMP with the expiry of the same moment (0: never), or undefined if the key is missing. */

@@ -6,7 +6,7 @@ import {
   nameOfPolicy,
   type SeriesShape,
 } from "../../base/record/series-shape.ts";
-import type { SampleList } from "../../rdb/series-chunks.ts";
+import type { SampleList } from "../../rdb/series/series-chunks.ts";
 import { describeSeries, samplePages } from "../remote/remote-series.ts";
 import { PAGE_BYTES, type RemoteValue } from "../remote/remote-value.ts";
 import { type Difference, differs, NOTHING, shown } from "./difference.ts";
@@ -16,7 +16,7 @@ type Comparison = Promise<Difference | undefined>;
 type Members = Readonly<Record<string, unknown>>;
 
 /** Redis sends so many bits of a filter at once. */
-const CHUNK_BYTES_MAX = 16 << 20;
+export const CHUNK_BYTES_MAX = 16 << 20;
 /** A longer document is not read: it would be in memory whole, at both servers and here. */
 const DOCUMENT_BYTES_MAX = 256 << 20;
 
@@ -94,9 +94,12 @@ export async function compareFilters(sides: Sides, budget: ByteBudget): Comparis
 }
 
 /** Each side chooses the length of its chunks. */
-async function compareBits([source, target]: Sides): Comparison {
+export async function compareBits([source, target]: Sides, prefix = "BF"): Comparison {
   for (let offset = 0, a = "", b = ""; ; ) {
-    [a, b] = await Promise.all([a || source.filterBits(offset), b || target.filterBits(offset)]);
+    [a, b] = await Promise.all([
+      a || source.filterBits(offset, prefix),
+      b || target.filterBits(offset, prefix),
+    ]);
     if (a === "" && b === "") return undefined;
     const length = Math.max(1, Math.min(a.length, b.length));
     if (a.slice(0, length) !== b.slice(0, length)) {

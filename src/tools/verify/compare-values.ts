@@ -8,6 +8,7 @@ import {
   BLOOM_TYPE,
   type DataType,
   isDataType,
+  isSketchType,
   JSON_TYPE,
   type ModuleType,
   SERIES_TYPE,
@@ -23,6 +24,7 @@ import {
   type ValueSize,
 } from "../remote/remote-value.ts";
 import { compareDocuments, compareFilters, compareSeries } from "./compare-modules.ts";
+import { compareSketches } from "./compare-sketches.ts";
 import { compareStreams } from "./compare-streams.ts";
 import { compareStrings } from "./compare-strings.ts";
 import { compareVectorSets } from "./compare-vector-sets.ts";
@@ -52,6 +54,7 @@ export async function compareValues(
     if (a.type === VECTOR_SET_TYPE) return await compareVectorSets(source!, target!, budget);
     if (a.type === JSON_TYPE) return await compareDocuments([source!, target!], budget);
     if (a.type === BLOOM_TYPE) return await compareFilters([source!, target!], budget);
+    if (isSketchType(a.type)) return await compareSketches([source!, target!], a.type, budget);
     if (a.type === SERIES_TYPE) return await compareSeries([source!, target!], budget);
     return await compareCollections(source!, target!, a.type, budget);
   } catch (error) {

@@ -9,7 +9,7 @@ import {
   readPackedChunk,
   type SampleList,
   writePackedChunk,
-} from "../../../src/rdb/series-chunks.ts";
+} from "../../../src/rdb/series/series-chunks.ts";
 import { LoadingServer } from "../../migration/load/loading-server.ts";
 import { keyOf, moduleItem, type Piece, rdbOf } from "../../migration/load/rdb-bytes.ts";
 import {

@@ -91,6 +91,14 @@ const VALUES: Readonly<Record<string, string>> = {
     "vrange:start": "-",
     "vrange:end": "+",
   },
+  ...{
+    "cuckoo:capacity": "100",
+    "cf.loadchunk:iterator": "3",
+    "cf._load:type": "MBbloomCF",
+    "cf.del:item": "m1",
+  },
+  ...{ "cms:error": "0.01", probability: "0.01", decay: "0.9", quantile: "0.5" },
+  ...{ low_cut_quantile: "0.1", high_cut_quantile: "0.9" },
   // No connection can be made there.
   ...{ "migrate:host": "127.0.0.1", "migrate:port": "0" },
   ...{ "replicaof:host": "127.0.0.1", "replicaof:port": "0" },

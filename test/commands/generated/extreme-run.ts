@@ -56,6 +56,8 @@ const CONNECTING = ["migrate", "replicaof", "slaveof"];
 const SPECS = COMMANDS.filter(
   (spec) => spec.isRunnable && spec.name !== "shutdown" && !CONNECTING.includes(spec.name),
 );
+/** These refuse a key that exists. */
+const CREATES_SKETCH = /^(cf|cms|topk|tdigest)\.(reserve|initby|create)/;
 const findsKeysByLabels = (spec: CommandSpec): boolean =>
   spec.aclCategories.includes("timeseries") && !spec.trustsNodes;
 const isOnKeys = (spec: CommandSpec): boolean =>
@@ -106,6 +108,7 @@ export class ExtremeRun {
               keepsSource ? 1 : 0,
             ),
             ...seriesSetupOf(spec, KEY, OTHER),
+            ...(CREATES_SKETCH.test(spec.name) ? [["DEL", KEY]] : []),
           ];
         };
         for (let at = 0; at < requests.length; at += PIPELINE_REQUESTS) {

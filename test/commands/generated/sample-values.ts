@@ -63,6 +63,20 @@ const MAKERS: Readonly<Record<string, (key: string, count: number) => Words[]>> 
   // Tests dump the samples very often, and each DUMP builds a graph. The large one has lists.
   vectorset: (key, count) =>
     numbers(Math.max(SIZES.small, count / 25)).map((at) => vectorAddition(key, at)),
+  cuckoo: (key, count) => [["CF.INSERT", key, "CAPACITY", `${50 * count}`, "ITEMS", "m1", "m2"]],
+  cms: (key, count) => [
+    ["CMS.INITBYDIM", key, `${10 * count}`, "2"],
+    ["CMS.INCRBY", key, "m1", "1", "m2", "2"],
+  ],
+  // A decay of 1 leaves nothing to chance.
+  topk: (key, count) => [
+    ["TOPK.RESERVE", key, "3", `${5 * count}`, "2", "1"],
+    ["TOPK.ADD", key, "m1", "m2"],
+  ],
+  tdigest: (key, count) => [
+    ["TDIGEST.CREATE", key, "COMPRESSION", `${Math.min(count, 100)}`],
+    ["TDIGEST.ADD", key, ...numbers(count).map(String)],
+  ],
   stream: (key, count) => [
     ...numbers(count).map((at) => ["XADD", key, `${at}-0`, "m1", `${at}`]),
     ["XGROUP", "CREATE", key, "g", "0"],

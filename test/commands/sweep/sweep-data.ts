@@ -44,6 +44,22 @@ const ADDERS: Readonly<Record<string, (key: string, numbers: number[]) => Words[
     ["TS.ADD", key, "0", "0", "ON_DUPLICATE", "LAST", "LABELS", "m1", "m1"],
     ["TS.MADD", ...all.flatMap((at) => [key, `${at}`, `${at / 4}`])],
   ],
+  cuckoo: (key, all) => [
+    ...(all[0] === 1 ? [["CF.RESERVE", key, "1024", "EXPANSION", "4", "BUCKETSIZE", "4"]] : []),
+    ["CF.INSERT", key, "ITEMS", ...all.map((at) => `m${at}`)],
+  ],
+  cms: (key, all) => [
+    ...(all[0] === 1 ? [["CMS.INITBYDIM", key, `${10 * all.length}`, "4"]] : []),
+    ["CMS.INCRBY", key, ...all.flatMap((at) => [`m${at}`, "1"])],
+  ],
+  topk: (key, all) => [
+    ...(all[0] === 1 ? [["TOPK.RESERVE", key, "20", `${all.length}`, "4", "0.9"]] : []),
+    ["TOPK.ADD", key, ...all.map((at) => `m${at}`)],
+  ],
+  tdigest: (key, all) => [
+    ...(all[0] === 1 ? [["TDIGEST.CREATE", key]] : []),
+    ["TDIGEST.ADD", key, ...all.map(String)],
+  ],
   vectorset: (key, all) => all.map((at) => vectorAddition(key, at)),
   stream: (key, all) => [
     ...(all[0] === 1 ? [["XGROUP", "CREATE", key, "g", "0", "MKSTREAM"]] : []),

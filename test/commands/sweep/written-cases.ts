@@ -76,6 +76,8 @@ const CASES = [
     "json.del large:json $.list[?(@>9)]",
     'json.merge large:json $ {‹"m#":1,›"a":1}',
   ],
+  ...["cf.reserve new <bytes>", "cms.initbydim new <bytes> 2", "cms.initbyprob new 0.000001 0.01"],
+  ...["topk.reserve new 1000 <bytes> 2 0.9", "tdigest.create new compression 10000"],
   ...["bf.reserve new 0.001 <bytes>", "ts.create new", "ts.madd [small:timeseries #9 1]"],
   ...[
     "json.arrlen large:json $.list",

@@ -28,7 +28,7 @@ function normalized(reply: ReplyValue): ReplyValue {
   if (Array.isArray(reply)) return reply.map(normalized);
   if (typeof reply !== "string" || !/[+-]@all/.test(reply)) return reply;
   return reply
-    .replace(/ [+-]@(json|bloom|search|timeseries)/g, "")
+    .replace(/ [+-]@(json|bloom|cuckoo|cms|topk|tdigest|search|timeseries)/g, "")
     .replace(/(?: [+-][a-z][^ )]*)+/g, (run) => {
       const words = run.trim().split(" ");
       const known = words.filter((word) => TARGETS.get(word.slice(1))?.isInRedis70 !== false);

@@ -6,7 +6,8 @@ import { FIRST_KEY, formsOf, OTHER_KEY } from "../../commands/generated/command-
 
 /** The categories that Redis 7.0 has, too. */
 export const SHARED_CATEGORIES = CATEGORIES.filter(
-  (name) => !["json", "bloom", "search", "timeseries"].includes(name),
+  (name) =>
+    !["json", "bloom", "cuckoo", "cms", "topk", "tdigest", "search", "timeseries"].includes(name),
 );
 const NAMES = [...TARGETS.values()].filter((each) => each.isInRedis70).map(({ name }) => name);
 const PATTERNS = ["a:*", "b:*", "a:1", "?:1", "[ab]:2", "*1", "m*", "m1", "a\\:*", "", "**"];

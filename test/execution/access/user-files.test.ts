@@ -171,7 +171,7 @@ describe("aclfile", () => {
 
   test.each([
     ["Redis 7.0", SAVED],
-    ["Redis 8", OF_LATER.replace("+@read", "+@read +@topk -ft.sugadd +arset")],
+    ["Redis 8", OF_LATER.replace("+@read", "+@read +@graph -ft.sugadd +arset")],
     [
       "Valkey 9",
       OF_LATER.replace(/ [+-]@all/g, " alldbs$&").replace("+@read", "+@read -commandlog"),

@@ -136,7 +136,7 @@ test("data that dkv cannot hold stops the start, unless import-skip names it", a
     rdbOf("REDIS0010", keyOf(7, "document", MODULE), text("a", "1")),
     commands("SELECT 20", "SET far 1", "FLUSHALL", "SELECT 0"),
     commands("MULTI", "ARSET array 0 x", "SET b 2", "EXEC"),
-    commands("NOSUCH", `SET long ${"x".repeat(1_100_000)}`, "CF.ADD t 1"),
+    commands("NOSUCH", `SET long ${"x".repeat(1_100_000)}`, "GRAPH.QUERY t 1"),
   );
   const skipped: string[] = [];
   for (const [kind, shown] of [

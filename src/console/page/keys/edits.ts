@@ -4,9 +4,15 @@
  */
 import {
   BLOOM_TYPE,
+  COUNT_MIN_TYPE,
+  CUCKOO_TYPE,
   type DataType,
+  DIGEST_TYPE,
   JSON_TYPE,
   SERIES_TYPE,
+  SKETCH_PREFIXES,
+  type SketchType,
+  TOP_K_TYPE,
   VECTOR_SET_TYPE,
 } from "../../../base/record/data-types.ts";
 import type { ConsoleReply } from "../../api/answers.ts";
@@ -146,6 +152,14 @@ function additionOf(type: Exclude<DataType, "string">, element: TypedElement): s
       return ["XADD", "*", name, value];
     case JSON_TYPE:
       return ["JSON.SET", "$", value];
+    case CUCKOO_TYPE:
+      return ["CF.RESERVE", element.capacity!];
+    case COUNT_MIN_TYPE:
+      return ["CMS.INITBYPROB", element.errorRate!, "0.01"];
+    case TOP_K_TYPE:
+      return ["TOPK.RESERVE", element.capacity!, `${8 * Number(element.capacity)}`, "7", "0.9"];
+    case DIGEST_TYPE:
+      return ["TDIGEST.CREATE", "COMPRESSION", element.capacity!];
     case BLOOM_TYPE:
       return ["BF.RESERVE", element.errorRate!, element.capacity!];
     case VECTOR_SET_TYPE:
@@ -241,6 +255,12 @@ export const addItem = (target: BrowsedKey, item: string) =>
 /** `words` are a command without its key. */
 export const changeVectorSet = (target: BrowsedKey, words: string[]) =>
   sendChecked(target, [hasType(VECTOR_SET_TYPE)], [words]);
+
+export function addToSketch(target: BrowsedKey, type: SketchType, item: string) {
+  const words =
+    type === COUNT_MIN_TYPE ? ["CMS.INCRBY", item, "1"] : [`${SKETCH_PREFIXES[type]}.ADD`, item];
+  return sendChecked(target, [hasType(type)], [words]);
+}
 
 export const addSample = (target: BrowsedKey, time: string, value: string) =>
   sendChecked(target, [hasType(SERIES_TYPE)], [["TS.ADD", time, value]]);

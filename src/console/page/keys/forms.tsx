@@ -1,9 +1,13 @@
 /** The forms of all changes: what each asks, and which edit it sends. */
 import {
   BLOOM_TYPE,
+  COUNT_MIN_TYPE,
+  CUCKOO_TYPE,
   type DataType,
+  DIGEST_TYPE,
   JSON_TYPE,
   SERIES_TYPE,
+  TOP_K_TYPE,
   VECTOR_SET_TYPE,
 } from "../../../base/record/data-types.ts";
 import { countOf, durationText } from "../ui/figures.ts";
@@ -42,6 +46,10 @@ export const ELEMENT_NOUNS: Readonly<Record<DataType, string>> = {
   stream: "entry",
   [JSON_TYPE]: "byte",
   [BLOOM_TYPE]: "item",
+  [CUCKOO_TYPE]: "item",
+  [COUNT_MIN_TYPE]: "item",
+  [TOP_K_TYPE]: "place",
+  [DIGEST_TYPE]: "sample",
   [SERIES_TYPE]: "sample",
   [VECTOR_SET_TYPE]: "element",
 };
@@ -104,6 +112,10 @@ const ELEMENT_FIELDS: Readonly<Record<DataType, readonly EditField[]>> = {
   stream: [FIELD, VALUE],
   [JSON_TYPE]: [JSON_VALUE],
   [BLOOM_TYPE]: [CAPACITY, ERROR_RATE],
+  [CUCKOO_TYPE]: [CAPACITY],
+  [COUNT_MIN_TYPE]: [{ ...ERROR_RATE, initial: "0.001" }],
+  [TOP_K_TYPE]: [{ ...CAPACITY, label: "Places", initial: "10" }],
+  [DIGEST_TYPE]: [{ ...CAPACITY, label: "Compression", initial: "100" }],
   [SERIES_TYPE]: [RETENTION],
   [VECTOR_SET_TYPE]: VECTOR_FIELDS,
 };

@@ -4,6 +4,7 @@ import { useEffect, useState } from "preact/hooks";
 import {
   BLOOM_TYPE,
   type DataType,
+  isSketchType,
   JSON_TYPE,
   SERIES_TYPE,
   VECTOR_SET_TYPE,
@@ -27,6 +28,7 @@ import { JsonValue } from "./json/json-view.tsx";
 import { TypeBadge } from "./key-list.tsx";
 import { useKept } from "./paging.tsx";
 import { SeriesValue } from "./series/series-view.tsx";
+import { SketchValue } from "./sketch-view.tsx";
 import { factsOf, type KeyFacts } from "./sources.ts";
 import { StreamGroups } from "./stream-groups.tsx";
 import { StringViewer } from "./string-views.tsx";
@@ -70,6 +72,7 @@ function Value({ type, ...props }: ValueProps & { readonly type: DataType }) {
   if (type === "string") return <StringValue {...props} />;
   if (type === JSON_TYPE) return <JsonValue {...props} />;
   if (type === VECTOR_SET_TYPE) return <VectorSetValue {...props} />;
+  if (isSketchType(type)) return <SketchValue {...props} type={type} />;
   if (type === BLOOM_TYPE) return <BloomValue {...props} />;
   if (type === SERIES_TYPE) return <SeriesValue {...props} />;
   return type === "stream" ? <StreamValue {...props} /> : <ElementTable {...props} type={type} />;

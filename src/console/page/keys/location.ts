@@ -1,11 +1,15 @@
 /** What the key browser shows, as the URL's hash: `#/keys?db=1&match=user%3A*&type=hash&key=user%3A7`. */
 import {
   BLOOM_TYPE,
+  COUNT_MIN_TYPE,
+  CUCKOO_TYPE,
   type DataType,
+  DIGEST_TYPE,
   isDataType,
   JSON_TYPE,
   type ModuleType,
   SERIES_TYPE,
+  TOP_K_TYPE,
   VECTOR_SET_TYPE,
 } from "../../../base/record/data-types.ts";
 
@@ -18,6 +22,10 @@ export const KEY_TYPES: Readonly<Record<DataType, string>> = {
   stream: "Stream",
   [JSON_TYPE]: "JSON",
   [BLOOM_TYPE]: "Bloom",
+  [CUCKOO_TYPE]: "Cuckoo",
+  [COUNT_MIN_TYPE]: "Count-min",
+  [TOP_K_TYPE]: "Top-K",
+  [DIGEST_TYPE]: "t-digest",
   [VECTOR_SET_TYPE]: "Vectors",
   [SERIES_TYPE]: "Time series",
 };

@@ -5,6 +5,8 @@ import {
   isDataType,
   JSON_TYPE,
   SERIES_TYPE,
+  SKETCH_PREFIXES,
+  sketchRows,
   VECTOR_SET_TYPE,
 } from "../../../base/record/data-types.ts";
 import type { ConsoleReply } from "../../api/answers.ts";
@@ -38,7 +40,16 @@ const LENGTH_COMMANDS: Readonly<Record<DataType, string>> = {
   [BLOOM_TYPE]: "BF.CARD",
   [SERIES_TYPE]: "TS.INFO",
   [VECTOR_SET_TYPE]: "VCARD",
+  ...sketchRows((type) => `${SKETCH_PREFIXES[type]}.INFO`),
 };
+/** The length has one of these names if its command answers with figures. */
+const LENGTH_FIGURES: readonly unknown[] = [
+  "totalSamples",
+  "Number of items inserted",
+  "count",
+  "k",
+  "Observations",
+];
 
 export interface BrowsedKey {
   readonly database: BrowsedDatabase;
@@ -92,7 +103,9 @@ export async function factsOf(
   );
   // -1 stays, since "no expiry" differs from "not known".
   const ttlMs = ttl === -1 ? ttl : countOf(ttl);
-  const count = Array.isArray(length) ? new Map(pairsOf(length)).get("totalSamples") : length;
+  const count = Array.isArray(length)
+    ? pairsOf(length).find(([name]) => LENGTH_FIGURES.includes(name))?.[1]
+    : length;
   return { key, type, ttlMs, length: countOf(count), storedBytes: countOf(stored) };
 }
 

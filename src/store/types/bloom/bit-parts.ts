@@ -1,15 +1,15 @@
 /**
- * The bits of a large filter (bloom-record.ts). Changed parts wait here, so that all bits of an item become one PATCH record.
+ * The bits of a large filter or sketch (bloom-record.ts). Changed parts wait here, so that all bits of an item become one PATCH record.
  *
- *     set() … ─► beginPatch() ─► the caller may add the root ─► endPatch(): the patch, then the parts that it has declined
+ *     set(), replace() … ─► saveWithKey(): the patch, then the records that it has declined
  *
  * Hot: has(), set() and the patch allocate nothing.
  */
-import { copyBytes } from "../../../base/bytes/bytes.ts";
+import { copyBytes, equalBytes } from "../../../base/bytes/bytes.ts";
 import { RecordType } from "../../../base/record/record.ts";
 import { Refusal } from "../../../base/reply-errors.ts";
 import { RecordView } from "../../../lsm/keys/order-key.ts";
-import { ANY_WORD, NOT_PATCHED } from "../../records/patches.ts";
+import { ANY_WORD, type ChangedValue, NOT_PATCHED } from "../../records/patches.ts";
 import type { Records } from "../../records/records.ts";
 import { EMPTY_PART, PART_BYTES } from "./bloom-record.ts";
 
@@ -96,13 +96,55 @@ export class BitParts {
     part.bytes[at >> 3]! |= mask;
   }
 
-  flush(): void {
-    if (this.#changedCount === 0) return;
-    this.beginPatch();
-    this.endPatch();
+  /** Fills `target` with a part. */
+  copy(number: number, target: Uint8Array): void {
+    const part = this.#find(number);
+    if (part === undefined) target.fill(0);
+    else copyBytes(part.bytes, part.valueStart, part.valueEnd, target, 0);
   }
 
-  beginPatch(): void {
+  /** REQUIRES: no other change of this part waits. */
+  replace(number: number, bytes: Uint8Array): void {
+    if (this.#changedCount === CHANGED_MAX) this.flush();
+    const found = this.#find(number);
+    if (equalBytes(found?.bytes ?? EMPTY_PART, found?.valueStart ?? 0, bytes, 0, PART_BYTES))
+      return;
+    if (found === undefined) this.count++;
+    const part = this.#changed[this.#changedCount++]!;
+    part.bytes.set(bytes);
+    part.number = number;
+    part.position = found === undefined ? 0 : this.#records.foundPosition;
+    part.wordAt = ANY_WORD;
+  }
+
+  /** Writes the changed parts and the key's record at `position`: in place if a record lies in the open frame, else as a patch if it can. */
+  saveWithKey(
+    isPacked: boolean,
+    position: number,
+    expiry: number,
+    value: ChangedValue,
+    length: number,
+  ): void {
+    const records = this.#records;
+    this.#beginPatch();
+    const entry = isPacked
+      ? records.patches.addPackedValue(position, expiry, value, length)
+      : records.patches.addRoot(position, expiry, value, length);
+    this.#endPatch();
+    records.selectKey();
+    if (entry !== NOT_PATCHED) return;
+    const type = isPacked ? RecordType.PACKED : RecordType.PAGED;
+    if (!records.changePage(position, type, value.bytes, 0, length, expiry, false))
+      records.append(type, 0, value.bytes, 0, length, expiry);
+  }
+
+  flush(): void {
+    if (this.#changedCount === 0) return;
+    this.#beginPatch();
+    this.#endPatch();
+  }
+
+  #beginPatch(): void {
     const { patches } = this.#records;
     patches.begin(this.version);
     for (let index = 0; index < this.#changedCount; index++) {
@@ -124,7 +166,7 @@ export class BitParts {
     return patches.addWord(part.position, part.number, part, part.wordAt);
   }
 
-  endPatch(): void {
+  #endPatch(): void {
     const { patches, parts } = this.#records;
     patches.end();
     for (let index = 0; index < this.#changedCount; index++) {
@@ -161,7 +203,7 @@ export class BitParts {
 }
 
 /** Divides `length` bytes from `offset` on: bytes [from, to) of them begin at byte `at` of the part `number`. */
-const eachPart = (
+export const eachPart = (
   offset: number,
   length: number,
   visit: (number: number, at: number, from: number, to: number) => void,

@@ -13,7 +13,6 @@ import { MODULES_FORMAT } from "../../../base/record/formats.ts";
 import { RecordType, VERSION_BYTES } from "../../../base/record/record.ts";
 import type { RecordView } from "../../../lsm/keys/order-key.ts";
 import { refuseMoreParts } from "../../records/long-keys.ts";
-import { NOT_PATCHED } from "../../records/patches.ts";
 import type { Records } from "../../records/records.ts";
 import { wrongTypeOf } from "../collections/collection.ts";
 import { PageContent } from "../collections/page.ts";
@@ -32,7 +31,7 @@ import { ItemBits } from "./item-bits.ts";
 /** A filter is `full` if it does not scale, and `at limit` if it may not have another layer. */
 export type Addition = "added" | "present" | "full" | "at limit";
 
-interface FilterHost {
+export interface FilterHost {
   readonly found: RecordView;
   findAny(): boolean;
 }
@@ -243,22 +242,15 @@ export class BloomFilter {
     this.#hasChanged = true;
   }
 
-  /** Writes what has changed: in place if a record lies in the open frame, else as a patch if it can. */
   save(): void {
-    const records = this.#records;
     if (!this.#hasChanged) return;
     if (!this.#isPacked) this.#value.view.setUint32(0, this.#parts.count, true);
-    this.#parts.beginPatch();
-    const entry = this.#isPacked
-      ? records.patches.addPackedValue(this.#position, this.#expiry, this.#value, this.#length)
-      : records.patches.addRoot(this.#position, this.#expiry, this.#value, this.#length);
-    this.#parts.endPatch();
-    records.selectKey();
-    if (entry !== NOT_PATCHED) return;
-    const type = this.#isPacked ? RecordType.PACKED : RecordType.PAGED;
-    if (
-      !records.changePage(this.#position, type, this.#bytes, 0, this.#length, this.#expiry, false)
-    )
-      records.append(type, 0, this.#bytes, 0, this.#length, this.#expiry);
+    this.#parts.saveWithKey(
+      this.#isPacked,
+      this.#position,
+      this.#expiry,
+      this.#value,
+      this.#length,
+    );
   }
 }

@@ -34,17 +34,22 @@ export const ROOT_SHAPE_OFFSET = 68;
 export const PART_BYTES = 256;
 export const EMPTY_PART = Buffer.alloc(PART_BYTES);
 
+/** The shape of a Bloom filter, or that of a sketch with its `content`. */
+export interface StoredShape extends Pick<BloomShape, "encoded" | "length" | "bitBytes"> {
+  readonly content?: PageContent;
+}
+
 export const partsFor = (bitBytes: number): number => Math.ceil(bitBytes / PART_BYTES);
 
-const packedBytesOf = (shape: BloomShape): number =>
+const packedBytesOf = (shape: StoredShape): number =>
   PACKED_SHAPE_OFFSET + shape.length + shape.bitBytes;
 
-export const fitsOneRecord = (shape: BloomShape): boolean =>
+export const fitsOneRecord = (shape: StoredShape): boolean =>
   packedBytesOf(shape) <= PACKED_BYTES_MAX;
 
 /** Zeros follow `bits` if those are fewer than the shape has. */
-export function packedFilter(shape: BloomShape, bits: Uint8Array): Buffer {
-  const head = Uint8Array.of(PageContent.BLOOM, 0, 0, 0);
+export function packedFilter(shape: StoredShape, bits: Uint8Array): Buffer {
+  const head = Uint8Array.of(shape.content ?? PageContent.BLOOM, 0, 0, 0);
   return Buffer.concat([head, shape.encoded, bits], packedBytesOf(shape));
 }
 
@@ -55,10 +60,16 @@ interface StoredParts {
   readonly origin: number;
 }
 
-export function filterRoot(shape: BloomShape, { count, version, origin }: StoredParts): Buffer {
+export function filterRoot(shape: StoredShape, { count, version, origin }: StoredParts): Buffer {
   const bytes = shape.bitBytes;
   const hashed = { bytes, pageCount: partsFor(bytes), seedLow: 0, seedHigh: 0 };
-  const root = encodeRoot({ ...newRoot(PageContent.BLOOM, 0, 0), count, version, origin, hashed });
+  const root = encodeRoot({
+    ...newRoot(shape.content ?? PageContent.BLOOM, 0, 0),
+    count,
+    version,
+    origin,
+    hashed,
+  });
   return Buffer.concat([root, Buffer.alloc(ROOT_SHAPE_OFFSET - root.length), shape.encoded]);
 }
 

@@ -1,5 +1,4 @@
-/** Builds a Bloom filter of any size beside the target of a job: first its bits in their order, then its shape. */
-import type { BloomShape } from "../../../base/record/bloom-shape.ts";
+/** Builds a Bloom filter or a sketch of any size beside the target of a job: first its bits in their order, then its shape. */
 import { MODULES_FORMAT } from "../../../base/record/formats.ts";
 import { RecordType } from "../../../base/record/record.ts";
 import type { Job, Steps } from "../../jobs/job.ts";
@@ -13,10 +12,12 @@ import {
   PART_BYTES,
   packedFilter,
   partsFor,
+  type StoredShape,
 } from "./bloom-record.ts";
 
 export class FilterBuilder {
   readonly #job: Job;
+  readonly #format: number;
   readonly #staged: StagedParts;
   /** Bits that are in no part yet, followed by zeros. A packed filter never fills it. */
   readonly #block = Buffer.alloc(PACKED_BYTES_MAX);
@@ -24,7 +25,8 @@ export class FilterBuilder {
   #nextNumber = 0;
   #storedCount = 0;
 
-  constructor(job: Job) {
+  constructor(job: Job, format = MODULES_FORMAT) {
+    this.#format = format;
     this.#job = job;
     this.#staged = new StagedParts(job);
   }
@@ -51,17 +53,17 @@ export class FilterBuilder {
   }
 
   *#flush(): Steps {
-    yield () => this.#job.parts.records.raiseFormat(MODULES_FORMAT);
+    yield () => this.#job.parts.records.raiseFormat(this.#format);
     yield* this.#staged.flush();
   }
 
   /** Returns the function that writes the key's record. REQUIRES: the shape is sound, and all its bits were added. */
-  *finish(shape: BloomShape): Steps<(expiry: number) => void> {
+  *finish(shape: StoredShape): Steps<(expiry: number) => void> {
     const job = this.#job;
     if (fitsOneRecord(shape)) {
       const value = packedFilter(shape, this.#block);
       return (expiry) => {
-        job.parts.records.raiseFormat(MODULES_FORMAT);
+        job.parts.records.raiseFormat(this.#format);
         job.selectTarget();
         job.parts.records.append(RecordType.PACKED, 0, value, 0, value.length, expiry);
       };

@@ -63,6 +63,10 @@ export const PageContent = {
   PARTS: 10,
   SERIES: 11,
   VECTOR_SET: 12,
+  CUCKOO: 13,
+  COUNT_MIN: 14,
+  TOP_K: 15,
+  DIGEST: 16,
 } as const;
 export type PageContent = (typeof PageContent)[keyof typeof PageContent];
 

@@ -80,6 +80,10 @@ export const newRoot = (content: PageContent, encoding: number, seed: number): R
 export const partCount = ({ hashed, ordered, strings, content }: Root): number =>
   (content === PageContent.LIST ? 0 : hashed.pageCount) + ordered.given + strings.given;
 
+/** Returns true for Bloom filters and sketches. Their parts get a record only once they are not all zeros. */
+export const hasSparseParts = (content: number): boolean =>
+  content === PageContent.BLOOM || (content >= PageContent.CUCKOO && content <= PageContent.DIGEST);
+
 /** The number of the part at `index` of them. */
 export const partNumberAt = (root: Root, index: number): number => {
   const { hashed, ordered, content } = root;

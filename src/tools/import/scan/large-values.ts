@@ -4,7 +4,9 @@ import { missingCase } from "../../../base/assert.ts";
 import { BloomShape } from "../../../base/record/bloom-shape.ts";
 import {
   BLOOM_TYPE,
+  CUCKOO_TYPE,
   type DataType,
+  isSketchType,
   JSON_TYPE,
   type ModuleType,
   SERIES_TYPE,
@@ -13,9 +15,9 @@ import {
 import { elementExcess, quantizedBytesOf } from "../../../base/vectors/set-shape.ts";
 import { BeyondLimit } from "../../../rdb/byte-reader.ts";
 import { UnheldValue } from "../../../rdb/obstacles.ts";
-import { startOf } from "../../../rdb/rdb-series.ts";
 import type { RdbValue } from "../../../rdb/rdb-values.ts";
 import { readPayload } from "../../../rdb/rdb-values.ts";
+import { startOf } from "../../../rdb/series/rdb-series.ts";
 import type { Words } from "../../../resp/request-encoder.ts";
 import { itemsOf, mapOf } from "../../client/reply-value.ts";
 import { describeSeries, samplePages } from "../../remote/remote-series.ts";
@@ -69,6 +71,8 @@ async function* commandsOf(
 ): AsyncGenerator<Words> {
   if (type === JSON_TYPE) return yield* documentCommands(name, [await documentOf(value)]);
   if (type === BLOOM_TYPE) return yield* filterCommands(value, name);
+  if (type === CUCKOO_TYPE) return yield* cuckooCommands(value, name);
+  if (isSketchType(type)) return yield* dumpedCommands(value, name);
   if (type === SERIES_TYPE) return yield* sampleCommands(value, name, facts);
   if (type === VECTOR_SET_TYPE) return yield* vectorSetCommands(value, name);
   const { pageLength } = await value.size(type);
@@ -100,15 +104,35 @@ async function* filterCommands(value: RemoteValue, name: Buffer): AsyncGenerator
     }
 }
 
+async function* dumpedCommands(value: RemoteValue, name: Buffer): AsyncGenerator<Words> {
+  const payload = await value.read("DUMP");
+  if (payload !== null)
+    yield* valueCommands(name, () => readPayload(bytesOfText(payload as string)));
+}
+
+/** Fingerprints move between buckets, so the chunks of a filter that changes could lack old items. DUMP then reads it at once. */
+async function* cuckooCommands(value: RemoteValue, name: Buffer): AsyncGenerator<Words> {
+  const header = await value.filterShape("CF");
+  // A filter without items has no chunks.
+  if (header !== "") {
+    yield ["CF.LOADCHUNK", name, "1", bytesOfText(header)];
+    for (let offset = 0; ; ) {
+      const bits = bytesOfText(await value.filterBits(offset, "CF"));
+      if ((await value.filterShape("CF")) !== header) break;
+      if (bits.length === 0) return;
+      yield* bitCommands(name, offset, bits, "CF");
+      offset += bits.length;
+    }
+    yield ["DEL", name];
+  }
+  yield* dumpedCommands(value, name);
+}
+
 async function* vectorSetCommands(value: RemoteValue, name: Buffer): AsyncGenerator<Words> {
   const shape = await describeVectorSet(value);
   // Only DUMP shows the matrix of REDUCE.
-  if (shape.inputDimensions > 0 || !(await hasRanges(value))) {
-    const payload = await value.read("DUMP");
-    if (payload !== null)
-      yield* valueCommands(name, () => readPayload(bytesOfText(payload as string)));
-    return;
-  }
+  if (shape.inputDimensions > 0 || !(await hasRanges(value)))
+    return yield* dumpedCommands(value, name);
   const head = { shape, matrix: undefined };
   for await (const names of namePages(value, shape.count)) {
     const elements = (await readElements(value, names)).filter((each) => each !== undefined);

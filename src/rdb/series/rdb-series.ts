@@ -9,7 +9,7 @@
  *
  * Redis writes the source and the rules only to files, and dkv also for DUMP. The module keeps no data apart from keys.
  */
-import { SERIES_TYPE } from "../base/record/data-types.ts";
+import { SERIES_TYPE } from "../../base/record/data-types.ts";
 import {
   countsNan,
   DEFAULT_SHAPE,
@@ -20,12 +20,12 @@ import {
   type SeriesLabel,
   type SeriesRule,
   type SeriesShape,
-} from "../base/record/series-shape.ts";
-import { ensure } from "./byte-reader.ts";
-import { ModuleItem, moduleIdOf } from "./foreign-values.ts";
-import { anyDouble, tagged, unsigned, writeDouble, writeUnsigned } from "./module-values.ts";
-import { type RdbReader, RdbType } from "./rdb-reader.ts";
-import { RdbWriter } from "./rdb-writer.ts";
+} from "../../base/record/series-shape.ts";
+import { ensure } from "../byte-reader.ts";
+import { ModuleItem, moduleIdOf } from "../foreign-values.ts";
+import { anyDouble, tagged, unsigned, writeDouble, writeUnsigned } from "../module-values.ts";
+import { type RdbReader, RdbType } from "../rdb-reader.ts";
+import { RdbWriter } from "../rdb-writer.ts";
 import {
   type ChunkReader,
   PLAIN_SAMPLE_BYTES,

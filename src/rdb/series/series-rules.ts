@@ -15,13 +15,13 @@ import {
   type BucketState,
   SAMPLE_TIME_MAX,
   type SeriesRule,
-} from "../base/record/series-shape.ts";
-import { ensure } from "./byte-reader.ts";
-import { ModuleItem } from "./foreign-values.ts";
-import { anyDouble, tagged, unsigned, writeDouble, writeUnsigned } from "./module-values.ts";
-import { UnheldValue } from "./obstacles.ts";
-import type { RdbReader } from "./rdb-reader.ts";
-import type { RdbWriter } from "./rdb-writer.ts";
+} from "../../base/record/series-shape.ts";
+import { ensure } from "../byte-reader.ts";
+import { ModuleItem } from "../foreign-values.ts";
+import { anyDouble, tagged, unsigned, writeDouble, writeUnsigned } from "../module-values.ts";
+import { UnheldValue } from "../obstacles.ts";
+import type { RdbReader } from "../rdb-reader.ts";
+import type { RdbWriter } from "../rdb-writer.ts";
 
 export const NO_BUCKET = { start: 0, count: 0, main: 0, second: 0 };
 

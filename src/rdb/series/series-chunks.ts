@@ -10,12 +10,12 @@
  *               given as leading zeros (5) and width − 1 (6)
  */
 
-import { trailingZeros } from "../base/memory/bit-set.ts";
-import { ensure } from "./byte-reader.ts";
-import { ModuleItem } from "./foreign-values.ts";
-import { tagged, unsigned, writeUnsigned } from "./module-values.ts";
-import type { RdbReader } from "./rdb-reader.ts";
-import type { RdbWriter } from "./rdb-writer.ts";
+import { trailingZeros } from "../../base/memory/bit-set.ts";
+import { ensure } from "../byte-reader.ts";
+import { ModuleItem } from "../foreign-values.ts";
+import { tagged, unsigned, writeUnsigned } from "../module-values.ts";
+import type { RdbReader } from "../rdb-reader.ts";
+import type { RdbWriter } from "../rdb-writer.ts";
 
 export const PLAIN_SAMPLE_BYTES = 16;
 const PACKED_SAMPLE_BYTES_MAX = 19;
