@@ -27,6 +27,15 @@ function packagedUnit(): string {
     .replace(/^ExecStart=.*main\.ts/m, "ExecStart=/usr/bin/dkv");
 }
 
+/** Returns the template for several nodes on one machine. At a shutdown they stop first, since a handover needs ZooKeeper. */
+function templateUnit(): string {
+  return packagedUnit()
+    .replace(/^Description=.*/m, "Description=dkv, node %i of this machine")
+    .replace(/^After=.*/m, "$& dkv-zookeeper.service")
+    .replace("/etc/dkv/dkv.conf", "/etc/dkv/node-%i.conf")
+    .replace(/^RuntimeDirectory=.*/m, "$&-%i");
+}
+
 function fillTree(tree: string, program: Buffer, architecture: string): void {
   const add = (name: string, mode: number, content: string | Buffer): void => {
     fs.mkdirSync(dirname(join(tree, name)), { recursive: true });
@@ -47,6 +56,7 @@ function fillTree(tree: string, program: Buffer, architecture: string): void {
   add("usr/share/doc/dkv/copyright", 0o644, read("LICENSE"));
   const units = "usr/lib/systemd/system";
   add(`${units}/dkv.service`, 0o644, packagedUnit());
+  add(`${units}/dkv@.service`, 0o644, templateUnit());
   for (const unit of ["dkv-zookeeper.service", "dkv-gateway.service"])
     add(`${units}/${unit}`, 0o644, read(`deploy/debian/${unit}`));
 }

@@ -288,8 +288,9 @@ async function serve(
     restart: { whyNot: () => whyNoReload(sources), begin: restart, force },
   };
   const workerBytes = Math.max(LOADED_BYTES_MIN, config.memoryBytes);
-  const startWorkers = () => startStorageWorkers(workerBytes, tableFiles, log);
   const isNew = kind === "server" && !existsSync(`${config.get("dir")}/${IDENTITY_FILE}`);
+  const startWorkers = () =>
+    startStorageWorkers(workerBytes, tableFiles, log, config.get("machine-nodes"));
   node =
     kind === "gateway"
       ? await startGateway(config, parts)

@@ -184,7 +184,7 @@ export class Config {
   readonly file: string | undefined;
   /** What should be logged once at start: directives without effect and the like. */
   readonly warnings: readonly string[];
-  /** The memory of the container or the machine. */
+  /** The memory of the container or the machine, or this node's part of it. */
   readonly machineBytes: number;
   readonly #defaultBudgetBytes: number;
   /** What `rename-command` gave, in the order in which it applies. The names are not checked against the commands. */
@@ -255,8 +255,10 @@ export class Config {
       warnings.push(`directives without effect in dkv: ${[...withoutEffect].join(", ")}`);
     for (const [name, slot] of this.#slots) this.#values[name] = slot.value;
     this.#ofSources = { ...this.#values };
-    this.machineBytes = memoryLimitBytes(options.machine);
-    this.#defaultBudgetBytes = defaultBudgetBytes(options.machine);
+    this.machineBytes = Math.floor(memoryLimitBytes(options.machine) / this.get("machine-nodes"));
+    this.#defaultBudgetBytes = Math.floor(
+      defaultBudgetBytes(options.machine) / this.get("machine-nodes"),
+    );
     if (this.memoryBytes < LOADED_BYTES_MIN) warnings.push(BUDGET_RAISED);
     this.renamedCommands = renames;
     warnings.push(...secretWarnings(this));

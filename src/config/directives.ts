@@ -257,6 +257,10 @@ const MEMORY = {
     default: "0",
     help: "Memory of the whole process in bytes, not of the data, which may be many times larger. Automatic: 60 % of the container's limit or else of the machine's memory. Less than 128mb counts as 128mb, and under load the process needs 192mb.",
   }),
+  "machine-nodes": fixed("memory", integer({ min: 1, max: 1024 }), {
+    default: "1",
+    help: "Nodes that share this machine. Each takes its part of the automatic maxmemory, of the cores for storage threads, and of the free disk for max-data. Above 1, it enters no set that would have over a third of its copies, rounded up, on one machine.",
+  }),
   "maxmemory-policy": settable("memory", choice(...EVICTION_POLICIES), {
     default: "noeviction",
     help: "Which keys are deleted when the data nears max-data. noeviction: none, and writes are refused.",

@@ -223,6 +223,7 @@ export const SCOPES: Readonly<Record<DirectiveName, Scope>> = {
   "zookeeper-tls-key-file-pass": START,
   "replication-factor": START,
   "write-quorum": START,
+  "machine-nodes": START,
   "cluster-initial-sets": START,
   "cluster-mode": START,
   "cluster-slot-hash": START,

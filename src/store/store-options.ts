@@ -16,6 +16,8 @@ export interface EvictionSettings {
   readonly policy: EvictionPolicy;
   /** Returns the limit of the data, given what the disk has for it; 0 if none is set. */
   limitBytes(diskBytes: number): number;
+  /** The stores on this disk. Each counts on its part of the free space. Default: 1. */
+  readonly diskSharers?: number;
   readonly samples: number;
   readonly logFactor: number;
   readonly decayMinutes: number;

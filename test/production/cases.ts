@@ -5,6 +5,7 @@ import { join } from "node:path";
 import type { Lab } from "./lab.ts";
 import { HOSTS, LATER_HOSTS, STAGING_HOSTS } from "./machines.ts";
 import { type PageCommand, SECTIONS } from "./page.ts";
+import { expectEven, expectSharedMemory } from "./sets.ts";
 
 type Case = (lab: Lab, commands: readonly PageCommand[]) => Promise<void>;
 
@@ -282,6 +283,15 @@ export const CASES: Readonly<Record<string, Case>> = {
       await Bun.sleep(10_000);
     }
     await lab.expectWhole();
+    assert.match(await lab.follow(add), /Nothing to do/);
+  },
+
+  async "More sets"(lab, [add]) {
+    await lab.planned(async () => {
+      await lab.carryOut(add);
+      await expectEven(lab, 4, MOVE_MS_MAX);
+    });
+    await expectSharedMemory(lab, 4);
     assert.match(await lab.follow(add), /Nothing to do/);
   },
 

@@ -90,7 +90,7 @@ async function runInside([part, builds, folder, cgroup]: string[]): Promise<numb
     else await runScript(resolve(flags.script), machines, operator);
     return 0;
   } catch (error) {
-    const logs = "journalctl -q -n 10 -u dkv-zookeeper; journalctl -q -n 25 -u dkv";
+    const logs = "journalctl -q -n 10 -u dkv-zookeeper; journalctl -q -n 25 -u dkv -u 'dkv@*'";
     for (const host of machines.running) console.log(await machines.run(host, logs).catch(String));
     console.error(error);
     return 1;

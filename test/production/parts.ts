@@ -7,6 +7,7 @@ import { BALANCER } from "./downloads.ts";
 import { type Lab, LOCKED } from "./lab.ts";
 import { HOSTS, SUDO_PASSWORD } from "./machines.ts";
 import { SECTIONS } from "./page.ts";
+import { loseHostOfSets, rescueSets, setUpSets, tendSets } from "./sets.ts";
 
 const ROOT = join(import.meta.dirname, "../..");
 const PROMPT_MS_MAX = 120_000;
@@ -89,6 +90,9 @@ export const PARTS: Readonly<Record<string, readonly Trial[]>> = {
   // After a restore the backup has several histories.
   restore: [setUp, "Restore a point in time", "Undo a FLUSHALL", "All machines are lost"],
   gateways: [setUp, "Gateways"],
+  sets: [setUpSets, "More sets", loseHostOfSets],
+  "sets-rescue": [setUpSets, rescueSets],
+  "sets-upkeep": [setUpSets, tendSets],
   grow: [setUp, "Staging", "More machines"],
 };
 

@@ -34,6 +34,7 @@ describe.skipIf(!HAS_DPKG)("the Debian package", () => {
       "-rw-r--r-- /usr/lib/systemd/system/dkv-gateway.service",
       "-rw-r--r-- /usr/lib/systemd/system/dkv-zookeeper.service",
       "-rw-r--r-- /usr/lib/systemd/system/dkv.service",
+      "-rw-r--r-- /usr/lib/systemd/system/dkv@.service",
       "-rw-r--r-- /usr/share/doc/dkv/copyright",
       "-rwxr-xr-x /usr/bin/dkv",
       "-rwxr-xr-x /usr/lib/dkv/zookeeper",
@@ -43,6 +44,9 @@ describe.skipIf(!HAS_DPKG)("the Debian package", () => {
     expect(fs.readFileSync(join(tree, "usr/lib/systemd/system/dkv.service"), "utf8")).toContain(
       "\nExecStart=/usr/bin/dkv /etc/dkv/dkv.conf --supervised systemd\n",
     );
+    expect(fs.readFileSync(join(tree, "usr/lib/systemd/system/dkv@.service"), "utf8")).toMatch(
+      /^After=.* dkv-zookeeper.service$.*dkv \/etc\/dkv\/node-%i.conf .*^RuntimeDirectory=dkv-%i$/ms,
+    );
     for (const script of ["postinst", "prerm", "postrm"])
       expect(Bun.spawnSync(["sh", "-n", join(tree, "DEBIAN", script)]).exitCode).toBe(0);
   });
@@ -51,7 +55,7 @@ describe.skipIf(!HAS_DPKG)("the Debian package", () => {
     const tree = join(scratch, "needrestart");
     await $`dpkg-deb --raw-extract ${await pack(ARM64_HEAD)} ${tree}`;
     const [conffile] = fs.readFileSync(join(tree, "DEBIAN/conffiles"), "utf8").split("\n");
-    const units = fs.readdirSync(join(tree, "usr/lib/systemd/system"));
+    const units = [...fs.readdirSync(join(tree, "usr/lib/systemd/system")), "dkv@12.service"];
     // needrestart runs the file as Perl, and takes each key for a pattern.
     const judge = `do shift or $@ and die $@; %rules = %{$nrconf{override_rc}};
       for $unit (@ARGV) { print "$unit\\n" if grep { $unit =~ /$_/ && !$rules{$_} } keys %rules }`;

@@ -17,6 +17,7 @@ import {
   type MachineReport,
   machineFinding,
 } from "../../tools/setup/machine-findings.ts";
+import { nodesAt } from "../../tools/setup/machine-nodes.ts";
 import { ToolError } from "../../tools/tool-error.ts";
 import { checkBackup } from "./backup-place.ts";
 import { DkvSettings, refusedSettings } from "./dkv-settings.ts";
@@ -64,20 +65,19 @@ async function checkServices(
   const machine = new Machine(folder, system, clock);
   const incomplete = folder === undefined ? [] : checkFolder(folder, system);
   if (incomplete.length > 0) return { findings: incomplete };
-  let settings: DkvSettings | undefined;
-  const refused: MachineFinding[] = [];
-  try {
-    settings = new DkvSettings(machine, service.variables);
-  } catch (error) {
-    if (!(error instanceof StartupError)) throw error;
-    refused.push(refusedSettings(error));
-  }
-  const dkv = settings && (await checkDkv(settings, service, machine));
-  const usable = dkv?.ports && settings;
-  const zookeeper = machine.hasZookeeper ? await checkZookeeper(machine, usable) : undefined;
-  const reports = [dkv, zookeeper].filter((report) => report !== undefined);
+  const servers = isGateway
+    ? [{ unit: service.unitName, settingsFile: GATEWAY_FILE }]
+    : nodesAt(folder ?? PLACES.settings, system);
+  const checked = await Promise.all(
+    servers.map(async ({ unit, settingsFile }) => {
+      const own = unit === service.unitName ? service : await Service.find("dkv", system, unit);
+      return await checkServer(settingsFile, own, machine);
+    }),
+  );
+  const { settings, ports } = checked[0]!;
+  const zookeeper = machine.hasZookeeper ? [await checkZookeeper(machine, ports && settings)] : [];
+  const reports = [...checked, ...zookeeper];
   const all = [
-    ...refused,
     ...reports.flatMap(({ findings }) => findings),
     ...checkPorts(
       reports.flatMap(({ ports }) => ports ?? []),
@@ -89,7 +89,23 @@ async function checkServices(
   );
   if (settings === undefined || isGateway) return { findings };
   const host = settings.config.get("cluster-announce-ip");
-  return { findings, host, directory: settings.fileOf("dir")!.path };
+  const directories = checked.flatMap((each) => each.settings?.fileOf("dir")?.path ?? []);
+  return { findings, host, directories };
+}
+
+async function checkServer(
+  file: string,
+  service: Service,
+  machine: Machine,
+): Promise<ServiceReport & { readonly settings?: DkvSettings }> {
+  let settings: DkvSettings;
+  try {
+    settings = new DkvSettings(machine, service.variables, file);
+  } catch (error) {
+    if (!(error instanceof StartupError)) throw error;
+    return { findings: [refusedSettings(error)] };
+  }
+  return { ...(await checkDkv(settings, service, machine)), settings };
 }
 
 function requireSettings(folder: string | undefined, system: LocalSystem): void {
@@ -119,7 +135,7 @@ async function checkDkv(
   ]);
   return {
     findings: [...files, ...settings.judge(), ...places],
-    ports: { service, settingsFile: machine.settingsFile, ports: settings.ports },
+    ports: { service, settingsFile: settings.path, ports: settings.ports },
   };
 }
 

@@ -11,7 +11,7 @@ import { fileOf, READ_FROM_DIR } from "../../config/paths.ts";
 import { type Assignment, readEnvironment, readFileSource } from "../../config/sources.ts";
 import { readConfiguredUsers } from "../../execution/access/configured-users.ts";
 import { CommandNames } from "../../execution/table/command-names.ts";
-import { PLACES } from "../../tools/setup/machine-files.ts";
+import { PLACES, targetOf } from "../../tools/setup/machine-files.ts";
 import {
   type MachineFinding,
   type MachineFindingName,
@@ -47,17 +47,20 @@ export class DkvSettings {
   /** Its paths lead to the files as this process finds them. */
   readonly config: Config;
   readonly variables: Readonly<Record<string, string>>;
+  /** Of its first file, as the service sees it. */
+  readonly path: string;
   readonly #machine: Machine;
   readonly #file: string;
   readonly #lines: readonly Assignment[];
   /** The path of each directive that has one, as the service sees it. */
   readonly #paths = new Map<string, string>();
 
-  /** Throws StartupError. */
-  constructor(machine: Machine, variables: Readonly<Record<string, string>>) {
+  /** `name` is that of the service's first file. Throws StartupError. */
+  constructor(machine: Machine, variables: Readonly<Record<string, string>>, name: string) {
+    this.path = targetOf(name);
     this.#machine = machine;
     this.variables = variables;
-    this.#file = machine.locate(machine.settingsFile);
+    this.#file = machine.locate(this.path);
     this.#lines = [
       ...readFileSource(this.#file, (pattern) => machine.locateIncluded(pattern)),
       ...readEnvironment(variables).assignments,

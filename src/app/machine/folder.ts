@@ -10,7 +10,7 @@ import {
 import { type MachineFinding, machineFinding } from "../../tools/setup/machine-findings.ts";
 
 /** The kinds of files that `cluster init` writes. */
-const NEVER_EMPTY = /^((dkv|gateway|secrets)\.conf|zoo\.cfg|myid)$|\.(key|pem)$/;
+const NEVER_EMPTY = /^((dkv|gateway|secrets|node-\d+)\.conf|zoo\.cfg|myid)$|\.(key|pem)$/;
 /** A setting whose value is a file beside dkv.conf or zoo.cfg. */
 const FILE_SETTING = /^[\w.-]+[ \t=]+(\/etc\/dkv(?:-zookeeper)?\/[\w.-]+)[ \t]*$/gm;
 

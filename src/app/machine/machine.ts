@@ -66,11 +66,6 @@ export class Machine {
     return this.#has(GATEWAY_FILE);
   }
 
-  /** The path of dkv's first file of settings, as the service sees it. */
-  get settingsFile(): string {
-    return targetOf(this.isGateway ? GATEWAY_FILE : "dkv.conf");
-  }
-
   #has(name: string): boolean {
     const file = targetOf(name);
     return this.folder === undefined ? this.system.exists(file) : this.isPlanned(file);

@@ -18,6 +18,7 @@ import type { DirectiveName } from "../../config/directives.ts";
 import { toVariable } from "../../config/sources.ts";
 import type { RescueReply, RescueRequest } from "../../tools/apply/machine/machine-rescue.ts";
 import { PLACES } from "../../tools/setup/machine-files.ts";
+import { nodesAt, SINGLE_NODE } from "../../tools/setup/machine-nodes.ts";
 import type { SetupEnvironment } from "../../tools/setup/setup-commands.ts";
 import { ToolError } from "../../tools/tool-error.ts";
 import { runRestore } from "../backup/restore-command.ts";
@@ -50,8 +51,14 @@ export async function runRescueStep(
     for (const [name, content] of Object.entries(request.files))
       environment.system.create(join(folder, name), Buffer.from(content, "base64"));
     const { system, clock } = environment;
-    const service = await Service.find(USER, system);
-    const settings = new DkvSettings(new Machine(folder, system, clock), service.variables);
+    const { unit, settingsFile } =
+      nodesAt(folder, system).find((it) => it.settingsFile === request.settingsFile) ?? SINGLE_NODE;
+    const service = await Service.find(USER, system, unit);
+    const settings = new DkvSettings(
+      new Machine(folder, system, clock),
+      service.variables,
+      settingsFile,
+    );
     return {
       result: await new RescueStep(request, scratch, { settings, service }, environment).run(),
     };

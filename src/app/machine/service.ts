@@ -42,6 +42,8 @@ export const isWithin = (path: string, directory: string) =>
 export class Service {
   /** Of its user. */
   readonly name: string;
+  /** Its name in systemd. */
+  readonly unitName: string;
   readonly userId: number | undefined;
   readonly #system: LocalSystem;
   readonly #unit: readonly (readonly [name: string, value: string])[];
@@ -49,11 +51,12 @@ export class Service {
   /** Throws ToolError if this process cannot act as the service's user. */
   static async find(name: string, system: LocalSystem, unit = name): Promise<Service> {
     const shown = await system.runWithin(["systemctl", "show", "-p", PROPERTIES, unit], LOOK_MS);
-    return new Service(name, system, shown?.isSuccess === true ? shown.output : "");
+    return new Service(name, unit, system, shown?.isSuccess === true ? shown.output : "");
   }
 
-  private constructor(name: string, system: LocalSystem, unit: string) {
+  private constructor(name: string, unitName: string, system: LocalSystem, unit: string) {
     this.name = name;
+    this.unitName = unitName;
     this.#system = system;
     this.#unit = assignmentsOf(linesOf(unit));
     this.userId = system.userIdOf(name);

@@ -54,7 +54,7 @@ export function whyUnwritable(
   if (service.isReadOnlyByUnit(directory.path))
     return [
       `${about(directory)} is read-only for the service`,
-      `Allow it with ReadWritePaths in: systemctl edit ${name}`,
+      `Allow it with ReadWritePaths in: systemctl edit ${service.unitName}`,
     ];
   if (!view.isWritable)
     return [

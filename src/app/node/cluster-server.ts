@@ -262,6 +262,7 @@ export class ClusterServer implements RunningNode {
         bytesPerSecond: () => config.get("cluster-move-rate"),
         receivedBytesPerSecond: () => config.get("cluster-move-receive-rate"),
         rebalances: () => config.get("cluster-auto-rebalance"),
+        takesTurns: config.get("machine-nodes") > 1,
       },
       openPeerPort: (identity) => this.#openPeerPort(identity, settings),
       events: {

@@ -210,7 +210,13 @@ function shapeOf(config: Config): SetShape {
     throw new StartupError(
       `a plain cluster has one replica set, not ${initialSets}: remove cluster-initial-sets, or set cluster-mode sharded`,
     );
-  return { mode, initialSets, replicationFactor, writeQuorum };
+  return {
+    mode,
+    initialSets,
+    replicationFactor,
+    writeQuorum,
+    ...(config.get("machine-nodes") > 1 && { sharesMachines: true }),
+  };
 }
 
 /** Heartbeats renew the lease, so several of them must fit into it. */

@@ -125,6 +125,7 @@ export function storeOptions(parts: NodeParts): CommonStoreOptions {
     eviction: () => ({
       policy: config.get("maxmemory-policy"),
       limitBytes,
+      diskSharers: config.get("machine-nodes"),
       samples: config.get("maxmemory-samples"),
       logFactor: config.get("lfu-log-factor"),
       decayMinutes: config.get("lfu-decay-time"),

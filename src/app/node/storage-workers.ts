@@ -28,8 +28,9 @@ export async function startStorageWorkers(
   memoryBytes: number,
   tableFiles: number,
   log: Logger,
+  machineNodes: number,
 ): Promise<ExecutorPool> {
-  const cores = Math.min(availableParallelism(), coreLimit(thisMachine()));
+  const cores = Math.min(availableParallelism(), coreLimit(thisMachine())) / machineNodes;
   const countFor = (bytes: number) => workerCount(cores, bytes, tableFiles);
   const mergeFiles = (countFor(Number.POSITIVE_INFINITY) - 1) * MERGE_FILES;
   const start = fromSameSource(sourceFolders(["lsm", "base"]), (bytes: number) =>

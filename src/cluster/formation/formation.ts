@@ -46,8 +46,10 @@ import type { CurrentTopology } from "../current-topology.ts";
 import { LEARNERS_MAX } from "../replication/membership.ts";
 import type { NodeLife } from "../replication/quorum.ts";
 import {
+  crowdsMachine,
   firstSets,
   hasVacancy,
+  lacksMachineOf,
   nextSet,
   type PresentNode,
   type SetShape,
@@ -219,7 +221,7 @@ export class Formation {
 
   /** Asks the coordinator nothing. */
   #decide(cluster: Pick<ClusterDocument, "id" | "setsFormed">): Step | undefined {
-    const { reader, node, formerSet } = this.#options;
+    const { reader, node, formerSet, shape } = this.#options;
     const { sets: known = [], presentNodes: present } = reader;
     const sets = known.map(({ document }) => document);
     if (setOf(sets, node.nodeId) !== undefined) return undefined;
@@ -227,7 +229,8 @@ export class Formation {
     this.#isSpare = needy === undefined && (sets.length > 0 || formerSet !== "");
     const mayForm = needy === undefined && formerSet === "";
     const formed = mayForm ? this.#setsToForm(cluster, sets, present) : undefined;
-    if (this.#spreadWait.holdsBack(formed ?? [], present) || formed === undefined) {
+    const isCrowded = shape.sharesMachines && formed?.some((set) => crowdsMachine(set, present));
+    if (this.#spreadWait.holdsBack(formed ?? [], present) || formed === undefined || isCrowded) {
       this.#formable = undefined;
       const set = known.find(({ document }) => document === needy);
       return set && { kind: "join", set };
@@ -245,7 +248,7 @@ export class Formation {
     sets: readonly ReplicaSetDocument[],
     present: readonly PresentNode[],
   ): ReplicaSetDocument | "wait" | undefined {
-    const { formerSet, clock, topology, node } = this.#options;
+    const { formerSet, clock, topology, node, shape } = this.#options;
     if (formerSet !== "") return sets.find(({ id }) => id === formerSet);
     const invited = sets.find(({ id }) => id === this.#invitedTo);
     if (invited !== undefined) return invited;
@@ -257,7 +260,9 @@ export class Formation {
       (set) => nowMs - since(set.id) >= LACK_MS || (topology.isPlain && hasVacancy(set)),
     );
     const isOverdue = ({ id }: ReplicaSetDocument) => nowMs - since(id) >= LACK_MS + YIELD_MS;
-    const [found] = setsToJoin(node.nodeId, due, { sets, present }, isOverdue);
+    const found = setsToJoin(node.nodeId, due, { sets, present }, isOverdue).find(
+      (set) => !shape.sharesMachines || lacksMachineOf(node.nodeId, set, present),
+    );
     return found ?? (needy.length > 0 ? "wait" : undefined);
   }
 

@@ -41,6 +41,8 @@ export interface SetShape {
   readonly initialSets: number;
   readonly replicationFactor: number;
   readonly writeQuorum: number;
+  /** The machines have several nodes on purpose, so a set waits for other machines without a limit. */
+  readonly sharesMachines?: boolean;
 }
 
 /** A node that is present. */
@@ -222,6 +224,32 @@ export function hasCrowdedSet(
       ({ length }) => length > Math.ceil(members.length / DOMAINS_WANTED),
     ),
   );
+}
+
+const copiesOnMachineMax = (set: ReplicaSetDocument) =>
+  Math.ceil(set.replicationFactor / DOMAINS_WANTED);
+
+/** Returns true if a new set has more members on one machine than three machines make necessary. */
+export function crowdsMachine(set: ReplicaSetDocument, present: readonly PresentNode[]): boolean {
+  return domainsOf(placesAmong(present)(set.members), "machine").some(
+    ({ length }) => length > copiesOnMachineMax(set),
+  );
+}
+
+/** Returns true if the set lacks a copy on this node's machine. That is not known before a restored set's data has come. */
+export function lacksMachineOf(
+  nodeId: string,
+  set: ReplicaSetDocument,
+  present: readonly PresentNode[],
+): boolean {
+  const placesOf = placesAmong(present);
+  const [own] = placesOf([{ nodeId }]);
+  const awaited = awaitedMemberOf(set);
+  if (own === undefined || (awaited && placesOf([awaited]).length === 0)) return false;
+  const beside = placesOf([...set.members, ...set.learners]).filter(
+    (place) => own.machine !== "" && domainOf(place, "machine") === domainOf(own, "machine"),
+  );
+  return beside.length < copiesOnMachineMax(set);
 }
 
 /** Returns true if the nodes are in so many zones that a set can survive the loss of one. */

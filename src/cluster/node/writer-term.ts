@@ -77,6 +77,7 @@ export class WriterTerm {
       ...options,
       mover: this.mover,
       rebalances: () => moves.rebalances(),
+      takesTurns: moves.takesTurns,
       mayRetire: () => archive?.mayRetire() ?? true,
     });
   }

@@ -228,6 +228,12 @@ export class MoveRequests {
     return await this.#carryOut(seen, planned, isDry);
   }
 
+  /** Returns true if it is known that no move is open. It costs one request. */
+  async isCalm(): Promise<boolean> {
+    const listed = await this.#coordinator.list(MOVES_PATH, { fresh: true });
+    return listed.kind === "ok" && idsOf(listed.names).length === 0;
+  }
+
   /** Returns all moves, those that wait included. */
   async list(): Promise<readonly SlotMoveDocument[] | undefined> {
     const seen = await this.#see();

@@ -4,6 +4,9 @@
  *     has never had slots ───────────────► its share, if new sets are to get that by themselves
  *     drains, has slots and no move ─────► more moves: some were aborted, or slots have arrived since
  *     drains, has no slots and no move ──► retirement (retired-set.ts), once the backup has the last frames
+ *
+ * A plan cannot take slots that are in a move, so sets that ask at the same time get unequal shares. Machines with several nodes
+ * add their sets at once. Those sets wait until no slot moves, and then for the new sets with lower ids, but not for ever.
  */
 import type { Clock, Timer } from "../../base/clock.ts";
 import type { Logger } from "../../base/logger.ts";
@@ -15,18 +18,21 @@ import type { MoveReply, MoveRequests } from "./move-requests.ts";
 import type { SlotMover } from "./slot-mover.ts";
 
 const LOOK_MS = 1000;
+/** The time that a set leaves to each new set before it. */
+const TURN_MS = 10_000;
 
 export interface SetBalanceOptions {
   readonly coordinator: Coordinator;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly topology: CurrentTopology;
-  readonly requests: Pick<MoveRequests, "rebalance" | "goOnDraining">;
+  readonly requests: Pick<MoveRequests, "rebalance" | "goOnDraining" | "isCalm">;
   readonly mover: Pick<SlotMover, "isResting" | "hasNeverMoved">;
   /** The set's document, as last read. */
   document(): ReplicaSetDocument | undefined;
   /** Returns true if a new set gets its share by itself. */
   rebalances(): boolean;
+  readonly takesTurns?: boolean | undefined;
   /** Returns false while the backup still needs the set's log. */
   mayRetire(): boolean;
   onFatal(error: Error): void;
@@ -36,6 +42,8 @@ export class SetBalance {
   readonly #options: SetBalanceOptions;
   #ticker: Timer | undefined = undefined;
   #isBusy = false;
+  /** Since when no move has been seen. */
+  #calmSinceMs: number | undefined = undefined;
 
   constructor(options: SetBalanceOptions) {
     this.#options = options;
@@ -50,6 +58,7 @@ export class SetBalance {
   stop(): void {
     this.#ticker?.cancel();
     this.#ticker = undefined;
+    this.#calmSinceMs = undefined;
   }
 
   #look(): void {
@@ -78,7 +87,20 @@ export class SetBalance {
     // Other new sets request their shares themselves.
     const others = topology.value.sets.filter((set) => set.id !== id && set.slots.length === 0);
     const weights = new Map(others.map((set) => [set.id, 0]));
-    return () => this.#ask(requests.rebalance(weights, false), "a new replica set gets its share");
+    const rank = others.filter((set) => set.id < id).length;
+    return async () => {
+      if (this.#options.takesTurns && !(await this.#hasTurn(rank))) return;
+      await this.#ask(requests.rebalance(weights, false), "a new replica set gets its share");
+    };
+  }
+
+  /** Even the first set waits for one more look, so that its topology has the slots of the last move. */
+  async #hasTurn(rank: number): Promise<boolean> {
+    const { requests, clock } = this.#options;
+    const isCalm = await requests.isCalm();
+    const nowMs = clock.monotonicMs();
+    this.#calmSinceMs = isCalm ? (this.#calmSinceMs ?? nowMs) : undefined;
+    return nowMs - (this.#calmSinceMs ?? nowMs) >= LOOK_MS + rank * TURN_MS;
   }
 
   async #ask(reply: Promise<MoveReply>, what: string): Promise<void> {

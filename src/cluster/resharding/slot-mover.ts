@@ -96,6 +96,8 @@ export interface MovePace {
   readonly pieceBytesMax?: number | undefined;
   /** Returns true if enough spares form one more set, and if a new set gets its share of the slots by itself. */
   rebalances(): boolean;
+  /** New sets request their shares one after the other (set-balance.ts). */
+  readonly takesTurns?: boolean;
   readonly slotsPerMove?: number;
 }
 

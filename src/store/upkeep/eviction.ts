@@ -158,7 +158,7 @@ export class Eviction {
     );
     const diskBytes = Math.max(
       1,
-      this.dataBytes + roomBytes + spilledBytes,
+      this.dataBytes + Math.floor((roomBytes + spilledBytes) / (settings.diskSharers ?? 1)),
       isWriting ? this.#diskBytes * DISK_KEPT : 0,
     );
     this.#diskBytes = diskBytes;

@@ -1,5 +1,5 @@
 /**
- * `cluster apply --add`: more machines, each with a node and no ZooKeeper. They join as spares.
+ * `cluster apply --add`: more machines, each with the nodes of the first one and no ZooKeeper. They join as spares.
  * From six nodes on the cluster becomes sharded. That disconnects the clients, so it comes last, when the new machines work.
  */
 import { Option } from "commander";
@@ -10,6 +10,7 @@ import { mixedMachine } from "../setup/install-machine.ts";
 import { ZOOKEEPER_FILES } from "../setup/machine-files.ts";
 import { ToolError } from "../tool-error.ts";
 import { listArgument } from "./apply-options.ts";
+import type { ClusterState } from "./cluster-access.ts";
 import type { ClusterFolder, MachineFolder } from "./folder/cluster-folder.ts";
 import { differingPaths, storeFolder } from "./folder/folder-store.ts";
 import { withDirective } from "./folder/settings-text.ts";
@@ -20,6 +21,8 @@ import { waitStep } from "./waiting.ts";
 const REPLICATION_FACTOR = 3;
 const SHARDING_NOTE =
   "THE CLUSTER BECOMES SHARDED. That disconnects all clients, and ends Sentinel: applications then need a client for Redis Cluster, and a common {tag} for the keys of one command.";
+
+export const SLOTS_MOVE = "Slots move in the background: dkv cluster status shows them.";
 
 const dkvConfOf = (folder: ClusterFolder, { host }: MachineFolder) =>
   folder.text(`${host}/dkv.conf`)!;
@@ -120,6 +123,18 @@ export function storeSteps(
   return [{ title, run }];
 }
 
+/** Throws ToolError unless all slots have a primary. */
+export async function requireServing(
+  { cluster }: ProcedureContext,
+  option: string,
+): Promise<ClusterState> {
+  const state = await cluster.look();
+  if (state.isServing) return state;
+  throw new ToolError(`the cluster does not serve${state.problem ? `: ${state.problem}` : ""}`, {
+    hint: `Run dkv cluster apply without ${option} first.`,
+  });
+}
+
 export const ADD_MACHINES: ApplyProcedure = {
   name: "add",
   options: () => [
@@ -132,14 +147,7 @@ export const ADD_MACHINES: ApplyProcedure = {
   target,
   async plan(context) {
     const { folder, flags, cluster } = context;
-    const { isServing, mode, problem } = await cluster.look();
-    if (!isServing)
-      throw new ToolError(
-        `the cluster does not serve${problem === undefined ? "" : `: ${problem}`}`,
-        {
-          hint: "Run dkv cluster apply without --add first.",
-        },
-      );
+    const { mode } = await requireServing(context, "--add");
     requireMachines(context);
     const isSharding = mode === "plain" && hasSecondSet(folder);
     if (isSharding) await cluster.requireShardable();
@@ -167,9 +175,7 @@ export const ADD_MACHINES: ApplyProcedure = {
         ...changes.notes,
       ],
       steps,
-      lastWords: hasSecondSet(folder)
-        ? ["Slots move in the background: dkv cluster status shows them."]
-        : [],
+      lastWords: hasSecondSet(folder) ? [SLOTS_MOVE] : [],
     };
   },
 };

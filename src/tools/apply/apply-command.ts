@@ -43,7 +43,7 @@ export function addApplyCommand(cluster: Command, environment: SiteEnvironment):
     "after",
     `
 It logs in as \`ssh <name of the machine's folder>\` does, with your ~/.ssh/config, and needs root or sudo there.
-It restarts one service at a time, checks the cluster before and after each, and stops at the first failure.
+It restarts one ZooKeeper server or one machine's nodes at a time, checks the cluster before and after each, and stops at the first failure.
 Run the same command again to continue. Replaced files and data are moved aside.
 
 Exit status: 0 done or nothing to do, 1 a step has failed or the answer was no, 2 refused before any change.
@@ -51,6 +51,7 @@ Exit status: 0 done or nothing to do, 1 a step has failed or the answer was no, 
 Examples:
   ${command} cluster apply --package dist/dkv.deb
   ${command} cluster apply --dry-run
+  ${command} cluster apply --sets 4
   ${command} cluster apply --add db4,db5,db6 --package dist/dkv.deb
   ${command} cluster apply --replace db2=db4 --package dist/dkv.deb
   ${command} cluster apply --from db1 --package dist/dkv.deb

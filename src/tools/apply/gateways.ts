@@ -8,7 +8,7 @@ import { checkHosts } from "../setup/init-cluster.ts";
 import { mixedMachine } from "../setup/install-machine.ts";
 import { ANY_GATEWAY, GATEWAY_FILE } from "../setup/machine-files.ts";
 import { EXIT_FAILED, ToolError } from "../tool-error.ts";
-import { storeSteps, withFolderOf } from "./add-machines.ts";
+import { requireServing, storeSteps, withFolderOf } from "./add-machines.ts";
 import { listArgument } from "./apply-options.ts";
 import type { ClusterFolder, MachineFolder } from "./folder/cluster-folder.ts";
 import { sessionOf } from "./machine-steps.ts";
@@ -54,11 +54,8 @@ export const ADD_GATEWAYS: ApplyProcedure = {
     }, stored);
   },
   async plan(context) {
-    const { folder, flags, cluster } = context;
-    if (!(await cluster.look()).isServing)
-      throw new ToolError("the cluster does not serve", {
-        hint: "Run dkv cluster apply without --gateways first.",
-      });
+    const { folder, flags } = context;
+    await requireServing(context, "--gateways");
     requireMachines(context);
     const { notes, steps } = await planChanges(context);
     const title = `${folder.path}: write the folders of ${listText(flags.gateways!)}`;

@@ -28,6 +28,8 @@ export interface ServiceChange {
   /** The differences, for the plan. */
   readonly details: readonly string[];
   readonly work: OwedWork | "start" | undefined;
+  /** Of a machine's first node: the others. They share files, so the first one has the `files` and `details` of all. */
+  readonly siblings?: readonly ServiceChange[];
 }
 
 export interface MachineChange {
@@ -162,6 +164,18 @@ function compareService(
   };
 }
 
+function withSharedFiles(changes: readonly ServiceChange[], state: MachineState): ServiceChange[] {
+  const nodes = changes.filter(({ service }) => service.kind === "node");
+  const [first, ...siblings] = nodes;
+  return changes.map((change) => {
+    if (siblings.includes(change)) return { ...change, files: new Map(), details: [] };
+    if (change !== first || siblings.length === 0) return change;
+    const files = new Map(nodes.flatMap((each) => [...each.files]));
+    const details = [...files].flatMap(([name, wanted]) => compareFile(name, state, wanted).lines);
+    return { ...change, files, details, siblings };
+  });
+}
+
 export function compareMachine(
   machine: MachineFolder,
   state: MachineState,
@@ -173,13 +187,27 @@ export function compareMachine(
     (debian.version !== state.version ||
       machine.services.some((it) => hasOtherProgram(it, state, debian)));
   const services = machine.services.map((each) => compareService(machine, each, state, options));
-  return { machine, state, needsPackage, services };
+  return { machine, state, needsPackage, services: withSharedFiles(services, state) };
+}
+
+/** Returns true for a node that has never run, beside one that has. It starts last, when the others have made room. */
+export function isAddedNode(change: ServiceChange, all: readonly ServiceChange[]): boolean {
+  const { machine, state } = change;
+  const nodes = all.filter((it) => it.machine === machine && it.service.kind === "node");
+  const isNew = state.activity === "stopped" && !state.isEnabled && !state.hasData;
+  return isNew && nodes.includes(change) && nodes.some((it) => it.state.hasData);
 }
 
 /** Returns the update that installs a service's files. Each of them then counts as applied, also one that was equal. */
-export function updateOf({ machine, service, files, work }: ServiceChange): FileUpdate {
-  const own = [...machine.files].filter(([name]) => service.reads(name));
+export function updateOf(change: ServiceChange): FileUpdate {
+  const { machine, files, siblings = [] } = change;
+  const readers = [change, ...siblings];
+  const own = [...machine.files].filter(([name]) =>
+    readers.some(({ service }) => service.reads(name)),
+  );
   const hashes = own.map(([name, content]) => [name, sha256Of(content)] as const);
-  const owed = work === "restart" || work === "reload" ? [[service.unit, work] as const] : [];
+  const owed = readers.flatMap(({ service, work }) =>
+    work === "restart" || work === "reload" ? [[service.unit, work] as const] : [],
+  );
   return { files, applied: new Map(hashes), owed: new Map(owed) };
 }

@@ -9,7 +9,7 @@ import type { DebianPackage } from "./machine/debian-package.ts";
 import type { MachineSession, MachineState } from "./machine/machine-session.ts";
 import { type MachineChange, type ServiceChange, updateOf } from "./machine-change.ts";
 import type { ProcedureContext, RunFlags, Site, Step } from "./procedure.ts";
-import { requireKnownCommands } from "./refusals.ts";
+import { requireKnownCommands, requireNodes } from "./refusals.ts";
 
 /** The part of a ProcedureContext that needs no cluster. */
 export interface MachineContext extends Pick<ProcedureContext, "sessions" | "debian"> {
@@ -83,8 +83,10 @@ export function packageSteps(
 /** Returns the steps up to `check --local`. They install the package only on a machine that has none. Throws ToolError. */
 export function checkSteps(context: MachineContext, change: MachineChange): Step[] {
   const { machine, state, needsPackage, services } = change;
+  const version = context.debian?.version ?? state.version!;
+  requireNodes(machine, state, version);
   if (!needsPackage && services.every(({ files }) => files.size === 0)) return [];
-  requireKnownCommands(machine, context.debian?.version ?? state.version!);
+  requireKnownCommands(machine, version);
   const session = sessionOf(context, machine);
   const isNew = state.version === undefined;
   const backup = machine.backupDirectory;

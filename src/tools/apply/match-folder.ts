@@ -27,7 +27,9 @@ function emptyMachines(
   kind: MachineService["kind"],
 ): MachineFolder[] {
   const hasData = (machine: MachineFolder) =>
-    states.get(machine.host)!.services.get(machine.service(kind)!.unit)!.hasData;
+    machine.services.some(
+      (it) => it.kind === kind && states.get(machine.host)!.services.get(it.unit)!.hasData,
+    );
   return folder.machinesWith(kind).filter((machine) => !hasData(machine));
 }
 

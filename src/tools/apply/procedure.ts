@@ -93,6 +93,7 @@ export interface Procedure<Flags extends RunFlags = RunFlags> {
 
 export interface ApplyFlags extends RunFlags {
   readonly add?: readonly string[];
+  readonly sets?: number;
   readonly zones?: readonly string[];
   readonly replace?: readonly string[];
   readonly from?: readonly string[];

@@ -1,5 +1,6 @@
 /** The procedures of `cluster apply`. Each needs a scenario in test/tools/apply. */
 import { ADD_MACHINES } from "./add-machines.ts";
+import { ADD_SETS } from "./add-sets.ts";
 import { ADD_GATEWAYS, DROP_GATEWAYS } from "./gateways.ts";
 import { MATCH_FOLDER } from "./match-folder.ts";
 import type { ApplyProcedure } from "./procedure.ts";
@@ -13,6 +14,7 @@ import { RESTART_SERVICES } from "./restart-services.ts";
 export const PROCEDURES: readonly ApplyProcedure[] = [
   MATCH_FOLDER,
   ADD_MACHINES,
+  ADD_SETS,
   REPLACE_MACHINES,
   REBUILD_CLUSTER,
   RESTORE_BACKUP,

@@ -1,11 +1,12 @@
 /** The differences between a machine and its folder that no restart may bring about. */
 import { basename, join } from "node:path";
 import { decodeText, linesOf } from "../../base/disk/text-file.ts";
-import { compareVersions, knowsGateways, ruleUnknownTo } from "../../base/record/formats.ts";
+import { knowsGateways, ruleUnknownTo } from "../../base/record/formats.ts";
 import { counted } from "../../base/text/figures.ts";
 import { mixedMachine } from "../setup/install-machine.ts";
 import { readProperties } from "../setup/java-properties.ts";
-import { GATEWAY_FILE, PLACES } from "../setup/machine-files.ts";
+import { GATEWAY_FILE, PLACES, targetOf } from "../setup/machine-files.ts";
+import { SETS_SINCE } from "../setup/machine-nodes.ts";
 import { ToolError } from "../tool-error.ts";
 import { type ClusterState, linkedGatewayCount } from "./cluster-access.ts";
 import { type FileSet, MachineFolder } from "./folder/cluster-folder.ts";
@@ -14,6 +15,7 @@ import type { MachineState } from "./machine/machine-session.ts";
 import type { ProcedureContext } from "./procedure.ts";
 
 const GATEWAYS_SINCE = "0.13.0";
+const REDIS8_SINCE = "0.14.0";
 
 type Reading = (machine: MachineFolder) => string | undefined;
 
@@ -55,6 +57,37 @@ const OWN_SECRETS = ["cluster-secret", "zookeeper-auth", "requirepass"];
 const installedFolder = ({ host }: MachineFolder, { files }: MachineState) =>
   new MachineFolder(host, PLACES.settings, files);
 
+function requireSameDirectories(
+  { host, path, services }: MachineFolder,
+  installed: MachineFolder,
+): void {
+  for (const { unit, dataDirectory: there } of installed.nodes
+    .slice(1)
+    .flatMap((it) => it.services)) {
+    const here = services.find((it) => it.unit === unit)?.dataDirectory ?? there;
+    if (here !== there)
+      throw new ToolError(`\`dir\` of ${unit} is ${there} on ${host}, and ${here} in ${path}`, {
+        hint: "A restart cannot change that. Correct the folder.",
+      });
+  }
+}
+
+/** Throws ToolError if the machine has a node that no procedure would see, or if this version cannot run the folder's nodes. */
+export function requireNodes(machine: MachineFolder, state: MachineState, version: string): void {
+  const { host, path, services } = machine;
+  if (services.some(({ unit }) => unit.includes("@")) && Bun.semver.order(version, SETS_SINCE) < 0)
+    throw new ToolError(`dkv ${version} cannot run several replica sets on ${host}`, {
+      hint: `Add --package with ${SETS_SINCE} or later.`,
+    });
+  const stray = installedFolder(machine, state).services.find(
+    ({ kind, unit }) => kind === "node" && services.every((it) => it.unit !== unit),
+  );
+  if (stray !== undefined && machine.nodes.length > 0)
+    throw new ToolError(`${host} has the node ${stray.unit}, which ${path} lacks`, {
+      hint: `Take the folder's newest copy. If its set is drained or given up, run there: sudo systemctl disable --now ${stray.unit}, and remove ${targetOf(stray.settingsFile)}.`,
+    });
+}
+
 /** Throws ToolError if the machine has the data or the settings of another server. */
 export function requireOwnMachine(machine: MachineFolder, state: MachineState): void {
   const { host, path } = machine;
@@ -79,6 +112,7 @@ export function requireOwnMachine(machine: MachineFolder, state: MachineState): 
       hint: "A restart cannot change that. Correct the folder, or check that the name leads to the right machine.",
     });
   }
+  requireSameDirectories(machine, installed);
   const isOther = (name: string) => directive(name)(installed) !== directive(name)(machine);
   if ((isGateway || !isUnused) && OWN_SECRETS.every(isOther))
     throw new ToolError(`${host} belongs to another cluster: none of its secrets is in ${path}`, {
@@ -98,11 +132,19 @@ export function requireGatewayVersion({ folder, states, debian }: ProcedureConte
   }
 }
 
-/** Throws ToolError if the settings name a command that this version lacks. Before 0.12.0, only its start would show that. */
+/** Throws ToolError if the settings name a command or a release of Redis that this version lacks. Before 0.12.0, only its start would show that. */
 export function requireKnownCommands(
   { path, files, settings }: MachineFolder,
   version: string,
 ): void {
+  const level = settings.lineOf("redis-compatibility");
+  if (level?.args[0] === "8" && Bun.semver.order(version, REDIS8_SINCE) < 0)
+    throw new ToolError(
+      `${level.place}: dkv ${version} does not start with redis-compatibility 8`,
+      {
+        hint: `Set 7.4 for all machines, or install ${REDIS8_SINCE} or later.`,
+      },
+    );
   const named = settings.lines.flatMap(({ name, args, place }) => {
     if (directiveOf(name) === "rename-command") return { place, words: [`-${args[0]}`] };
     return directiveOf(name) === "user" ? { place, words: args.slice(1) } : [];
@@ -128,7 +170,7 @@ export function requireWayBack({ debian }: ProcedureContext, cluster: ClusterSta
   const { version } = debian;
   for (const { info } of cluster.nodes) {
     const oldest = info.get("data_oldest_version") ?? version;
-    if (compareVersions(version, oldest) < 0)
+    if (Bun.semver.order(version, oldest) < 0)
       throw new ToolError(
         `the cluster has ${info.get("data_oldest_version_for")}, with which dkv ${version} does not start`,
         {
@@ -183,12 +225,16 @@ export function requireVisibleRoles({ folder, states }: ProcedureContext): void 
   }
 }
 
+function runsNode({ services }: MachineFolder, state: MachineState | undefined): boolean {
+  return services.some(({ kind, unit }) => {
+    const node = state?.services.get(unit);
+    return kind === "node" && node?.activity === "running" && node.hasData;
+  });
+}
+
 /** Throws ToolError if the folder has a secret that no running node has. A single machine that differs is mended. */
 export function requireSameSecrets({ folder, states }: ProcedureContext): void {
-  const running = folder.machinesWith("node").filter((machine) => {
-    const node = states.get(machine.host)?.services.get(machine.service("node")!.unit);
-    return node?.activity === "running" && node.hasData;
-  });
+  const running = folder.machines.filter((it) => runsNode(it, states.get(it.host)));
   for (const [name, [first, second]] of Object.entries(SECRETS)) {
     const accepts = (one: MachineFolder, other: MachineFolder) =>
       first(one) === undefined || [undefined, first(one), second(one)].includes(first(other));
@@ -221,10 +267,9 @@ export function requireNoOtherCluster({ folder, states }: ProcedureContext): voi
   for (const machine of folder.machinesWith("node")) {
     const { host, path, services } = machine;
     const state = states.get(host)!;
-    const { activity, hasData } = state.services.get(machine.service("node")!.unit)!;
     const installed = installedFolder(machine, state);
     const isOther = (name: string) => directive(name)(installed) !== directive(name)(machine);
-    if (activity === "running" && hasData && OWN_SECRETS.every(isOther))
+    if (runsNode(machine, state) && OWN_SECRETS.every(isOther))
       throw new ToolError(
         `${host} runs a node of another cluster: none of its secrets is in ${path}`,
         {

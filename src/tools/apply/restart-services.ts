@@ -8,10 +8,18 @@ import type { MachineState } from "./machine/machine-session.ts";
 import { planChanges, requireMachines } from "./match-folder.ts";
 import type { ApplyProcedure } from "./procedure.ts";
 
+/** `dkv` also names each instance of the template. */
+const namesOf = (unit: string) => [unit.replace(/@.*/, ""), unit];
+
 function owingRestart(state: MachineState, units: readonly string[]): MachineState {
   const services = [...state.services].map(
     ([unit, service]) =>
-      [unit, units.includes(unit) ? { ...service, owed: "restart" as const } : service] as const,
+      [
+        unit,
+        namesOf(unit).some((it) => units.includes(it))
+          ? { ...service, owed: "restart" as const }
+          : service,
+      ] as const,
   );
   return { ...state, services: new Map(services) };
 }
@@ -26,7 +34,9 @@ export const RESTART_SERVICES: ApplyProcedure = {
   ],
   async plan(context) {
     const units = context.flags.restart!;
-    const present = new Set([...context.states.values()].flatMap((it) => [...it.services.keys()]));
+    const present = new Set(
+      [...context.states.values()].flatMap((it) => [...it.services.keys()].flatMap(namesOf)),
+    );
     const unknown = units.find((unit) => !present.has(unit));
     if (unknown !== undefined)
       throw new ToolError(`no machine has a service ${unknown}`, {

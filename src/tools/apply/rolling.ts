@@ -5,14 +5,20 @@
  *     2. start the services that are down: that takes nothing from the cluster, and may be the fix for a failing check
  *     3. send SIGHUP where that is enough
  *     4. restart the others one at a time, each between `check --without` and `check --wait`:
- *        nodes that are in trouble, replicas, primaries, ZooKeeper's followers, its leader, gateways
+ *        nodes that are in trouble, replicas, primaries, ZooKeeper's followers, its leader, gateways. A machine's nodes take one turn together
+ *     5. start the nodes that are added to a machine: the others have their smaller budgets by now
  *
  * Nodes come before ZooKeeper, so that a package that cannot run stops the procedure at its first machine.
  */
 import type { ClusterState } from "./cluster-access.ts";
 import type { ClusterFolder } from "./folder/cluster-folder.ts";
 import type { MachineState } from "./machine/machine-session.ts";
-import { compareMachine, type MachineChange, type ServiceChange } from "./machine-change.ts";
+import {
+  compareMachine,
+  isAddedNode,
+  type MachineChange,
+  type ServiceChange,
+} from "./machine-change.ts";
 import {
   checkSteps,
   fileSteps,
@@ -56,7 +62,9 @@ export function prepareSteps(context: ProcedureContext, machine: MachineChange["
 }
 
 const nodeOf = ({ machine, service }: ServiceChange, { nodes }: ClusterState) =>
-  service.kind === "node" ? nodes.find(({ address }) => address === machine.address) : undefined;
+  service.kind === "node"
+    ? nodes.find(({ address }) => address === machine.viewOf(service).address)
+    : undefined;
 
 function rankOf(change: ServiceChange, cluster: ClusterState): number {
   if (change.service.kind === "gateway") return 6;
@@ -65,6 +73,16 @@ function rankOf(change: ServiceChange, cluster: ClusterState): number {
   const node = nodeOf(change, cluster);
   if (node?.isHealthy !== true) return 0;
   return node.isPrimary ? 2 : 1;
+}
+
+const turnOf = ({ machine, service }: ServiceChange) => `${machine.host} ${service.kind}`;
+
+function inTurns(restarts: readonly ServiceChange[], cluster: ClusterState): ServiceChange[][] {
+  const rank = (turn: readonly ServiceChange[]) => {
+    const ranks = turn.map((each) => rankOf(each, cluster));
+    return ranks.includes(0) ? 0 : Math.max(...ranks);
+  };
+  return [...Map.groupBy(restarts, turnOf).values()].sort((a, b) => rank(a) - rank(b));
 }
 
 function restartStep(context: ProcedureContext, change: ServiceChange, isPrimary: boolean): Step {
@@ -77,7 +95,7 @@ function restartStep(context: ProcedureContext, change: ServiceChange, isPrimary
     async run() {
       // The primary may have changed since the plan. Without checks, the node hands over by itself if it can.
       if (service.kind === "node" && context.flags.check !== false) {
-        const successor = await context.cluster.handOver(machine.address);
+        const successor = await context.cluster.handOver(machine.viewOf(service).address);
         if (successor !== undefined) {
           context.site.say(`    ${successor} is the primary now`);
           await waitUntilSpared(context, change);
@@ -126,27 +144,40 @@ export async function rollSteps(
   const isDisruptive = ({ work, state }: ServiceChange) =>
     work === "restart" && state.activity === "running";
 
-  const steps = machines.flatMap((each) => checkSteps(context, each));
-  for (const change of changes.filter((each) => !isDisruptive(each))) {
+  const unwritten = new Set(changes);
+  const filesFor = (change: ServiceChange) =>
+    changes.flatMap((it) =>
+      turnOf(it) === turnOf(change) && unwritten.delete(it) ? fileSteps(context, it) : [],
+    );
+  const gentleSteps = (change: ServiceChange): Step[] => {
     const { machine, service, work } = change;
-    const isRevived = work === "start" || work === "restart";
-    if (isRevived) steps.push(...packageFor(change));
-    steps.push(...fileSteps(context, change));
-    if (isRevived) steps.push(reviveStep(context, change));
-    if (work === "reload") steps.push(startStep(context, machine, service, "reload"));
-  }
+    if (work === "start" || work === "restart")
+      return [...packageFor(change), ...filesFor(change), reviveStep(context, change)];
+    const reload = work === "reload" ? [startStep(context, machine, service, work)] : [];
+    return [...filesFor(change), ...reload];
+  };
+
+  const added = changes.filter((each) => isAddedNode(each, changes));
+  const steps = [
+    ...machines.flatMap((each) => checkSteps(context, each)),
+    ...changes.filter((each) => !isDisruptive(each) && !added.includes(each)).flatMap(gentleSteps),
+  ];
   const restarts = changes.filter(isDisruptive);
   const cluster = restarts.length > 0 ? await context.cluster.look() : undefined;
-  restarts.sort((a, b) => rankOf(a, cluster!) - rankOf(b, cluster!));
+  const turns = inTurns(restarts, cluster!);
   const isChecked = context.flags.check !== false;
-  for (const change of restarts) {
-    const title = `wait until the cluster can do without ${change.machine.host}`;
-    if (isChecked && change.service.kind !== "gateway")
-      steps.push({ title, run: () => waitUntilSpared(context, change) });
-    steps.push(...packageFor(change), ...fileSteps(context, change));
-    steps.push(restartStep(context, change, nodeOf(change, cluster!)?.isPrimary === true));
-    if (isChecked && change !== restarts.at(-1)) steps.push(waitStep(context, [change]));
+  for (const turn of turns) {
+    const first = turn[0]!;
+    const title = `wait until the cluster can do without ${first.machine.host}`;
+    if (isChecked && first.service.kind !== "gateway")
+      steps.push({ title, run: () => waitUntilSpared(context, ...turn) });
+    steps.push(...packageFor(first), ...filesFor(first));
+    for (const change of turn)
+      steps.push(restartStep(context, change, nodeOf(change, cluster!)?.isPrimary === true));
+    if (isChecked && (turn !== turns.at(-1) || added.length > 0))
+      steps.push(waitStep(context, turn));
   }
+  steps.push(...added.flatMap(gentleSteps));
   steps.push(...changes.flatMap(packageFor));
   const isAnyOwed = changes.some(({ work }) => work !== undefined);
   return isAnyOwed ? [...steps, waitStep(context, hosts && changes)] : steps;

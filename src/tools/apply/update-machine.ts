@@ -5,7 +5,7 @@ import { checkMachineFolder } from "./folder/check-folder.ts";
 import { MachineFolder } from "./folder/cluster-folder.ts";
 import { readMachineFiles } from "./folder/folder-store.ts";
 import { readPackage } from "./machine/debian-package.ts";
-import { compareMachine } from "./machine-change.ts";
+import { compareMachine, isAddedNode, type ServiceChange } from "./machine-change.ts";
 import { installSteps, requireProgram, startStep } from "./machine-steps.ts";
 import { realSite, type SiteEnvironment } from "./real-site.ts";
 import { requireOwnMachine } from "./refusals.ts";
@@ -45,9 +45,11 @@ export async function updateMachine(
     requireOwnMachine(machine, state);
     requireProgram(context, machine.host, state);
     const change = compareMachine(machine, state, { debian });
+    const isAdded = (each: ServiceChange) => isAddedNode(each, change.services);
     // A node's handover needs ZooKeeper, so the node restarts first.
     const starts = change.services
       .toReversed()
+      .sort((a, b) => Number(isAdded(a)) - Number(isAdded(b)))
       .flatMap(({ service, work }) =>
         work === undefined || work === "check" ? [] : startStep(context, machine, service, work),
       );

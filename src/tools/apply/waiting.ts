@@ -102,15 +102,16 @@ async function quorumWithout(context: ProcedureContext, host: string): Promise<C
   return isMajority ? [] : [{ text: `ZooKeeper would have no majority without ${host}.` }, ...idle];
 }
 
-/** Waits until the cluster can do without the service. It can always do without one that does not run. */
+/** Waits until the cluster can do without these services, of one machine and kind. It can always do without one that does not run. */
 export async function waitUntilSpared(
   context: ProcedureContext,
-  placed: PlacedService,
+  ...placed: readonly PlacedService[]
 ): Promise<void> {
-  if (context.flags.check === false || placed.service.kind === "gateway") return;
-  const { machine, service } = placed;
+  const { machine, service } = placed[0]!;
+  if (context.flags.check === false || service.kind === "gateway") return;
   await waitUntil(context, `a cluster that continues without ${machine.host}`, async () => {
-    if ((await observeService(context, placed)).activity !== "running") return [];
+    const states = await Promise.all(placed.map((each) => observeService(context, each)));
+    if (states.every(({ activity }) => activity !== "running")) return [];
     const quorum = service.kind === "zookeeper" ? await quorumWithout(context, machine.host) : [];
     return quorum.length > 0 ? quorum : await checkCluster(context, machine.host);
   });

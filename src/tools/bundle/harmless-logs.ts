@@ -12,7 +12,7 @@ const OWN_ERRORS = /^(Corruption|Disk|DiskFull|Startup)Error$/;
 const FRAME = /^ +at ([\w#$.<> ]+ \()?[\w$/.:-]+:\d+:\d+\)?$/;
 /** The output `short-iso` of journalctl. */
 const JOURNAL_LINE = /^(\d{4}-\S+ \S+ ([\w.()-]+)\[\d+\]:) (.*)$/;
-const SYSTEMD_HEAD = /^([\w-]+\.service: )?(Main process exited, code=\w+, status=[\w/]+$)?/;
+const SYSTEMD_HEAD = /^([\w@-]+\.service: )?(Main process exited, code=\w+, status=[\w/]+$)?/;
 /** Time and thread, if the format has them; level, class and message. */
 const ZOOKEEPER_LINE = /^(?:.*?\s)??(INFO|WARN|ERROR)\s+(\S+)\s+-\s(.*)$/;
 /** These classes log the elections and the links between servers, and get nothing from clients or settings but addresses. */
@@ -69,7 +69,7 @@ function harmlessMessage(unit: string, program: string, message: string): string
     const [head] = SYSTEMD_HEAD.exec(message)!;
     return head + harmlessPart(message.slice(head.length), [`${unit}.service`, "-"]);
   }
-  if (unit !== "dkv") return harmlessZookeeperLine(message);
+  if (unit === "dkv-zookeeper") return harmlessZookeeperLine(message);
   if (!message.startsWith("dkv: ")) return harmlessDkvLine(message);
   return `dkv: ${harmlessPart(message.slice("dkv: ".length))}`;
 }

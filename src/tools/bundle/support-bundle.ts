@@ -4,7 +4,7 @@
  *     README, findings.json
  *     cluster/                 info, nodes, places.json      from the first node that answers
  *     nodes/<host>_<port>/     info, settings
- *     machine/                 findings.json, dkv.conf, zoo.cfg, myid, dkv.log, and the journals
+ *     machine/                 findings.json, dkv.conf or node-<n>.conf, zoo.cfg, myid, the logs and the journals
  *
  * Every text passes one of the harmless-*.ts files, which list what may go in. Commands whose replies have keys, users or
  * arguments, such as SLOWLOG, CLIENT LIST and ACL LIST, are never sent.
@@ -27,6 +27,7 @@ import {
 import type { ToolEnvironment } from "../environment.ts";
 import { PLACES, targetOf } from "../setup/machine-files.ts";
 import type { MachineChecker } from "../setup/machine-findings.ts";
+import { type MachineNode, nodesAt, SINGLE_NODE } from "../setup/machine-nodes.ts";
 import { ToolError } from "../tool-error.ts";
 import { harmlessInfo } from "./harmless-info.ts";
 import { harmlessDkvLine, harmlessJournalLine } from "./harmless-logs.ts";
@@ -37,7 +38,6 @@ const ANSWER_MS = 5000;
 const LOG_MS = 15_000;
 const JOURNAL_LINES = 5000;
 const FILE_BYTES_MAX = 2 * 1024 * 1024;
-const UNITS = ["dkv", "dkv-zookeeper"];
 
 type Environment = ToolEnvironment & MachineChecker;
 type Connect = (address: ServerAddress) => Promise<RespClient>;
@@ -139,33 +139,52 @@ export class SupportBundle {
     const { system } = this.#environment;
     const pathOf = (name: string) =>
       folder === undefined ? system.pathOf(targetOf(name)) : resolve(folder, name);
-    let lines: Assignment[] = [];
-    await this.#add("machine/dkv.conf", () => {
-      lines = readFileSource(pathOf("dkv.conf"), (path) =>
-        path.startsWith("/") ? system.pathOf(path) : path,
-      );
-      return harmlessDkvConf(lines);
-    });
     await this.#add("machine/zoo.cfg", () => harmlessZooCfg(system.read(pathOf("zoo.cfg"))));
     await this.#add(
       "machine/myid",
       () => /^\d{1,9}\s*$/.exec(`${system.read(pathOf("myid"))}`)?.[0] ?? LEFT_OUT,
     );
+    const nodes = this.#nodesAt(dirname(pathOf("dkv.conf")));
+    await Promise.all([
+      ...nodes.map((node) => this.#addLocalNode(node, pathOf(node.settingsFile))),
+      this.#addJournal("dkv-zookeeper"),
+    ]);
+  }
+
+  /** If the directory cannot be read, the attempt at dkv.conf names the reason. */
+  #nodesAt(directory: string): MachineNode[] {
+    try {
+      const nodes = nodesAt(directory, this.#environment.system);
+      if (nodes.length > 0) return nodes;
+    } catch (error) {
+      if (!(error instanceof Error && "syscall" in error)) throw error;
+    }
+    return [SINGLE_NODE];
+  }
+
+  async #addLocalNode({ unit, settingsFile }: MachineNode, file: string): Promise<void> {
+    const { system } = this.#environment;
+    let lines: Assignment[] = [];
+    await this.#add(`machine/${settingsFile}`, () => {
+      lines = readFileSource(file, (path) => (path.startsWith("/") ? system.pathOf(path) : path));
+      return harmlessDkvConf(lines);
+    });
+    await this.#addJournal(unit);
     const logfile = lines.findLast(({ name }) => name.toLowerCase() === "logfile")?.args[0];
-    const journals = UNITS.map((unit) =>
-      this.#add(`machine/${unit}.journal`, async () => {
-        // The newest lines come first, so that they are the ones that fit.
-        const words = ["journalctl", "-qr", "-oshort-iso", `-n${JOURNAL_LINES}`, "-u", unit];
-        const entries = (await this.#linesOf(words)).reverse();
-        return logText(entries, (line) => harmlessJournalLine(unit, line));
-      }),
-    );
-    await Promise.all(journals);
     if (!logfile) return;
     const tail = ["tail", `-c${FILE_BYTES_MAX}`, system.pathOf(resolve(PLACES.home, logfile))];
-    await this.#add("machine/dkv.log", async () =>
+    await this.#add(`machine/${unit}.log`, async () =>
       logText(await this.#linesOf(tail), harmlessDkvLine),
     );
+  }
+
+  async #addJournal(unit: string): Promise<void> {
+    await this.#add(`machine/${unit}.journal`, async () => {
+      // The newest lines come first, so that they are the ones that fit.
+      const words = ["journalctl", "-qr", "-oshort-iso", `-n${JOURNAL_LINES}`, "-u", unit];
+      const entries = (await this.#linesOf(words)).reverse();
+      return logText(entries, (line) => harmlessJournalLine(unit, line));
+    });
   }
 
   async #linesOf(words: readonly string[]): Promise<string[]> {

@@ -18,7 +18,10 @@ export type InForce = (machine: MachineFolder, fields: Fields) => string | undef
 const QUESTION = ["INFO", "secrets"];
 
 const serverOf = (machine: MachineFolder) => machine.service("node") ?? machine.service("gateway");
-const serversIn = ({ folder }: ProcedureContext) => folder.machines.filter(serverOf);
+const serversIn = ({ folder }: ProcedureContext) => [
+  ...folder.nodes,
+  ...folder.machinesWith("gateway"),
+];
 
 /** Returns the options by which `dkv cli` reaches a gateway on its own host. The certificate is in question, so any is taken. */
 function gatewayOptions({ settings, endpoint: { port, isTls } }: MachineFolder): string[] {
@@ -78,7 +81,7 @@ async function obstaclesAt(
     if (lacking === undefined) return [];
     const advice = logAdvice(machine);
     return [
-      { text: `${machine.host} has another ${lacking} in force than ${machine.path}.`, advice },
+      { text: `${machine.name} has another ${lacking} in force than ${machine.path}.`, advice },
     ];
   } catch (error) {
     if (!(error instanceof ToolError) || error instanceof MachineLostError) throw error;

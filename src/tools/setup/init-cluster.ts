@@ -10,6 +10,7 @@ import type { LocalSystem } from "../../base/process/local-system.ts";
 import { counted } from "../../base/text/figures.ts";
 import { shellWord } from "../../base/text/typed-words.ts";
 import { Config } from "../../config/config.ts";
+import { MachineFolder } from "../apply/folder/cluster-folder.ts";
 import { ToolError } from "../tool-error.ts";
 import { makeAuthority, namesOfMachine, signCertificate } from "./certificates.ts";
 import { gatewayFiles } from "./gateway-files.ts";
@@ -22,6 +23,8 @@ import {
   secretsConf,
   zooCfg,
 } from "./machine-files.ts";
+import { nodeFileOf } from "./machine-nodes.ts";
+import { filesForSets, nodeConf } from "./set-files.ts";
 
 /** A mistyped address is not a name: the last label is no number, and does not follow three numbers alone. */
 const HOST_NAME = /^(?!(\d+\.){3}[^.]*$)([a-z\d][a-z\d-]*\.)*(?!\d+$)[a-z\d][a-z\d-]*$/i;
@@ -76,6 +79,14 @@ function checkDirectives({ hosts, gateways = [], zones, backupTo }: SetupPlan): 
     });
 }
 
+function settingsFiles(plan: SetupPlan, index: number): Map<string, string> {
+  const { sets = 1, hosts, out } = plan;
+  const text = dkvConf(plan, index);
+  if (sets === 1) return new Map([["dkv.conf", text]]);
+  const machine = new MachineFolder(hosts[index]!, out, new Map([["dkv.conf", Buffer.from(text)]]));
+  return filesForSets(machine, sets).set(nodeFileOf(1), nodeConf(machine, 1));
+}
+
 function writeFolders(plan: SetupPlan, system: LocalSystem): void {
   const password = system.makeSecret();
   const backupKey = `${system.makeSecret()}\n`;
@@ -85,7 +96,7 @@ function writeFolders(plan: SetupPlan, system: LocalSystem): void {
   for (const [index, host] of plan.hosts.entries()) {
     const folder = join(plan.out, host);
     system.makeDirectory(folder);
-    system.create(join(folder, "dkv.conf"), dkvConf(plan, index));
+    for (const [name, text] of settingsFiles(plan, index)) system.create(join(folder, name), text);
     system.create(join(folder, "secrets.conf"), secrets);
     system.create(join(folder, "backup.key"), backupKey);
     if (plan.zookeeper !== undefined) continue;
@@ -128,9 +139,12 @@ function writeGateways({ out, hosts, gateways = [], tls }: SetupPlan, system: Lo
 
 /** Returns the ports and the next steps, as text. */
 export function stepsAfterInit(plan: SetupPlan, command: string): string {
-  const { out, hosts, gateways = [], tls, zookeeper } = plan;
+  const { out, hosts, gateways = [], tls, zookeeper, sets = 1 } = plan;
+  const span = (port: number) => (sets === 1 ? `${port}` : `${port}-${port + sets - 1}`);
   const zookeeperPorts = `; ${PORTS.zookeeper}, ${PORTS.quorum}, ${PORTS.election} (ZooKeeper)`;
   const notes = [
+    sets > 1 &&
+      `The cluster is sharded: applications need a gateway or a cluster client, and a common {tag} for the keys of one command.\nEach machine runs dkv@1 to dkv@${sets}. Prometheus needs each of their ports as a target.`,
     plan.backupTo === undefined && "There is no backup yet: set backup-to in each dkv.conf.",
     tls &&
       zookeeper !== undefined &&
@@ -138,13 +152,13 @@ export function stepsAfterInit(plan: SetupPlan, command: string): string {
     gateways.includes(ANY_GATEWAY) &&
       `${ANY_GATEWAY} is for any number of hosts that apply does not manage. Each needs dkv.deb and a copy.`,
   ].filter(Boolean);
-  const forGateways = `\n  for gateways            ${PORTS.peer}; ZooKeeper's ${zookeeper === undefined ? PORTS.zookeeper : "client port"}`;
+  const forGateways = `\n  for gateways            ${span(PORTS.peer)}; ZooKeeper's ${zookeeper === undefined ? PORTS.zookeeper : "client port"}`;
   return `Wrote ${out}. Keep it safe: it has the password and the backup's key, and replaces a lost machine.
 
 Open these TCP ports:
-  for clients             ${PORTS.client}; ${PORTS.sentinel} (Sentinel)
-  for operators           ${PORTS.http} (metrics, probes, console)
-  between the three only  ${PORTS.peer}${zookeeper === undefined ? zookeeperPorts : ""}${gateways.length > 0 ? forGateways : ""}
+  for clients             ${span(PORTS.client)}${sets === 1 ? `; ${PORTS.sentinel} (Sentinel)` : ""}
+  for operators           ${span(PORTS.http)} (metrics, probes, console)
+  between the three only  ${span(PORTS.peer)}${zookeeper === undefined ? zookeeperPorts : ""}${gateways.length > 0 ? forGateways : ""}
 
 Then set the machines up, through ssh:
   ${command} cluster apply ${shellWord(out)} --package dkv.deb

@@ -7,6 +7,7 @@ import type { LocalSystem } from "../../base/process/local-system.ts";
 import { EXIT_FAILED, ToolError } from "../tool-error.ts";
 import { GATEWAY_FILE, PLACES, targetOf } from "./machine-files.ts";
 import { endsStart, findingText, type MachineChecker } from "./machine-findings.ts";
+import { nodesAt } from "./machine-nodes.ts";
 
 interface Installation {
   readonly folder: string;
@@ -20,7 +21,7 @@ export async function installMachine(
 ): Promise<string> {
   const { folder } = request;
   requirePackage(system);
-  const { findings, host, directory } = await checkMachine(folder, system);
+  const { findings, host, directories } = await checkMachine(folder, system);
   if (request.addressCheck && host !== undefined && !(await system.isOwnHost(host)))
     throw new ToolError(`the folder is for ${host}, which does not lead to this machine`, {
       hint: "Take this machine's folder, or correct DNS. Behind NAT, add --no-address-check.",
@@ -34,13 +35,18 @@ export async function installMachine(
   if (system.exists(targetOf(isGateway ? "dkv.conf" : GATEWAY_FILE)))
     throw mixedMachine("this machine");
   const files = missingFiles(folder, system);
-  if (!isGateway) refuseOtherData(directory!, targetOf("dkv.conf"), system);
+  const nodes = isGateway ? [] : nodesAt(folder, system);
+  for (const [at, { settingsFile }] of nodes.entries())
+    refuseOtherData(directories![at]!, targetOf(settingsFile), system);
   const hasZookeeper = system.exists(join(folder, "zoo.cfg"));
   if (hasZookeeper)
     refuseOtherData(join(PLACES.zookeeperData, "version-2"), targetOf("zoo.cfg"), system);
 
   for (const { target, content } of files) system.create(target, content, "group");
-  const units = [...(hasZookeeper ? ["dkv-zookeeper"] : []), isGateway ? "dkv-gateway" : "dkv"];
+  const units = [
+    ...(hasZookeeper ? ["dkv-zookeeper"] : []),
+    ...(isGateway ? ["dkv-gateway"] : nodes.map(({ unit }) => unit)),
+  ];
   // The first machine must not wait for the others.
   const { isSuccess, output } = system.run("systemctl", [
     "enable",
@@ -53,7 +59,7 @@ export async function installMachine(
       hint: "Correct that, and run this command again.",
       exitCode: EXIT_FAILED,
     });
-  return `${files.map(({ target }) => `Wrote ${target}\n`).join("")}Starting ${units.join(" and ")}, now and at each boot. A new cluster serves once all three machines run.
+  return `${files.map(({ target }) => `Wrote ${target}\n`).join("")}Starting ${new Intl.ListFormat("en-GB").format(units)}, now and at each boot. A new cluster serves once all three machines run.
 The log: journalctl ${units.map((unit) => `-u ${unit}`).join(" ")}
 ${findings.map((finding) => `Warning: ${findingText(finding)}\n`).join("")}`;
 }

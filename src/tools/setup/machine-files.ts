@@ -2,6 +2,7 @@
 import { isIPv6 } from "node:net";
 import { join } from "node:path";
 import { quoteArgument } from "../../config/quoting.ts";
+import { isNodeFile } from "./machine-nodes.ts";
 
 export const PLACES = {
   settings: "/etc/dkv",
@@ -48,6 +49,8 @@ export interface SetupPlan {
   readonly backupTo?: string;
   /** One for each host. */
   readonly zones?: readonly string[] | undefined;
+  /** The replica sets, each with a node on every host. Default: one, in a plain cluster. */
+  readonly sets?: number;
   /** The hosts of applications. */
   readonly gateways?: readonly string[] | undefined;
 }
@@ -64,6 +67,7 @@ export const framed = (settings: string) => `${FIRST_LINE}\n${settings}${LAST_LI
 export function isCutShort(name: string, text: string): boolean {
   if (/^((dkv|gateway|secrets)\.conf|zoo\.cfg)$/.test(name))
     return FIRST_LINE.startsWith(text) || (text.includes(FIRST_LINE) && !text.includes(LAST_LINE));
+  if (isNodeFile(name)) return text !== "" && isCutShort("dkv.conf", text);
   if (name === "backup.key") return /^[\da-f]{1,63}$/.test(text);
   if (!/^(node\.key|(node|ca|zookeeper|zookeeper-ca)\.pem)$/.test(name)) return false;
   const begun = text.match(/-----BEGIN /g)?.length ?? 0;
@@ -80,11 +84,11 @@ export function dkvConf(plan: SetupPlan, index: number): string {
   return framed(`# Edit this file in the folder of dkv cluster init, and run: dkv cluster apply
 include secrets.conf
 dir ${PLACES.data}
-redis-compatibility 7.4
+redis-compatibility 8
 
 port ${plan.tls ? 0 : PORTS.client}
 peer-port ${PORTS.peer}
-sentinel-port ${PORTS.sentinel}
+sentinel-port ${(plan.sets ?? 1) > 1 ? 0 : PORTS.sentinel}
 http-port ${PORTS.http}
 
 cluster-enabled yes

@@ -35,9 +35,9 @@ export interface MachineFinding extends Finding {
 
 export interface MachineReport {
   readonly findings: readonly MachineFinding[];
-  /** cluster-announce-ip and dir. Undefined for a gateway, and if the settings cannot be read, which is a critical finding. */
+  /** cluster-announce-ip, and each node's dir. Undefined for a gateway, and if the settings cannot be read, which is a critical finding. */
   readonly host?: string;
-  readonly directory?: string;
+  readonly directories?: readonly string[];
 }
 
 export interface MachineChecker {

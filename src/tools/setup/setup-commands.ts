@@ -15,6 +15,7 @@ import { initCluster, stepsAfterInit } from "./init-cluster.ts";
 import { installMachine } from "./install-machine.ts";
 import { ANY_GATEWAY, PLACES, type SetupPlan } from "./machine-files.ts";
 import type { MachineChecker } from "./machine-findings.ts";
+import { SETS_MAX, setsArgument } from "./set-files.ts";
 
 export interface SetupEnvironment extends SiteEnvironment, MachineChecker {
   /** Throws StartupError if this value of `zookeeper` is not fit for a new cluster. */
@@ -50,6 +51,11 @@ function addInit(cluster: Command, environment: SetupEnvironment): void {
     .argument("<host2>", "the second machine")
     .argument("<host3>", "the third machine")
     .option("--out <folder>", "the folder to create", parseValue, "dkv-cluster")
+    .option(
+      "--sets <count>",
+      `replica sets on these machines, a process for each, to use more cores; 2 to ${SETS_MAX} make a sharded cluster (default: 1)`,
+      setsArgument,
+    )
     .option("--tls", "make a CA and certificates, and use TLS on every port; needs OpenSSL 3")
     .option(
       "--zookeeper <address>",
@@ -73,6 +79,7 @@ Exit status: 0 written, 2 nothing was written.
 
 Examples:
   ${command} cluster init 10.0.0.1 10.0.0.2 10.0.0.3
+  ${command} cluster init db1 db2 db3 --sets 4 --gateways app1
   ${command} cluster init db1 db2 db3 --tls --backup-to s3://bucket/dkv`,
     );
   init.action(() =>

@@ -158,6 +158,40 @@ test.each([
   },
 );
 
+describe("nodes that share machines on purpose", () => {
+  function start(world: FormingWorld, machines: string): void {
+    for (const place of onMachines(machines)) {
+      world.place = place;
+      world.add({ ...shapeOf(1), sharesMachines: true });
+    }
+    world.pass(20_000);
+  }
+
+  test("form sets only of different machines, although they start machine by machine", () => {
+    const world = new FormingWorld(SEED);
+    world.formsMoreSets = true;
+    for (const machines of ["xxx", "yyy", "zzz"]) start(world, machines);
+    const sets = Map.groupBy(world.nodes, ({ setId }) => setId).values();
+    expect([...sets].map((set) => set.map(({ place }) => place!.machine).join(""))).toEqual([
+      "xyz",
+      "xyz",
+      "xyz",
+    ]);
+  });
+
+  test("join no set that has their machine", () => {
+    const world = new FormingWorld(SEED);
+    start(world, "xyz");
+    void world.nodes[2]!.coordinator.close();
+    start(world, "x");
+    start(world, "z");
+    expect(world.nodes.slice(3).map(({ setId }) => setId)).toEqual([
+      undefined,
+      world.nodes[0]!.setId,
+    ]);
+  });
+});
+
 test("setsToJoin pairs each spare with the set that lacks its zone", () => {
   const nodes = nodesAt(inZones("abcabcacb"));
   const sets = [0, 1].map(

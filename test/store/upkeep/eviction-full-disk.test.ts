@@ -63,6 +63,18 @@ test("spill files lower the limit of a cache only once they take more than is fr
   await store.close();
 });
 
+test("caches on one disk each count on a part of its free space", async () => {
+  const files = new MemoryFileSystem();
+  files.freeBytes = () => 12 * MIB;
+  const { store } = await openStore({
+    ...memoryStoreOptions(files),
+    eviction: () => ({ policy: "allkeys-random", limitBytes: () => 0, diskSharers: 4 }),
+  });
+  store.housekeeping.checkDisk();
+  expect(Math.round(store.housekeeping.eviction.limitBytes / MIB)).toBe(3);
+  await store.close();
+});
+
 test.each(["before", "during"])(
   "a deferred deletion %s an eviction costs no live key, and no checkpoint",
   async (when) => {

@@ -19,6 +19,7 @@ export const LATER_HOSTS = ["db4", "db5", "db6"];
 export const APP_HOSTS = ["app1", "app2"];
 export const OLD = "0.11.0";
 export const NEW = "0.13.0";
+export const WITH_SETS = "0.14.0";
 const WAIT_MS = 30_000;
 
 let scratch: string | undefined;
@@ -61,6 +62,9 @@ export class Bench {
       { hosts: HOSTS, out: bench.path, backupTo: "/var/backups/dkv/main", ...plan },
       new LocalSystem(),
     );
+    // Most cases install releases that lack the level of a new folder.
+    for (const file of new Bun.Glob("*/{dkv,gateway}.conf").scanSync(bench.path))
+      bench.edit(file, (text) => withDirective(text, "redis-compatibility", "7.4"));
     return bench;
   }
 

@@ -10,8 +10,10 @@ import type {
 } from "../../../src/tools/apply/machine/machine-rescue.ts";
 import { ToolError } from "../../../src/tools/tool-error.ts";
 import {
+  idOf,
   loadedBy,
   type ModelMachine,
+  nodeIdOf,
   placeOf,
   processes,
   SHARED_ENSEMBLE,
@@ -31,19 +33,23 @@ function placeIn(world: World, folder: MachineFolder): string | undefined {
 }
 
 function describeData(world: World, machine: ModelMachine, folder: MachineFolder): DataDescription {
-  const { host, fetched } = machine;
-  const { data } = serviceOn(machine, folder.service("node")!);
+  const service = serviceOn(machine, folder.service("node")!);
+  const { data, fetched, unit } = service;
+  const nodeId = idOf({ host: machine.host, service });
   const peers = Object.values(world.machines)
-    .filter(({ answers, services }) => answers && services["dkv"]?.data?.history === data?.history)
+    .filter(({ answers, services }) => answers && services[unit]?.data?.history === data?.history)
     .map((each) => each.host);
   const hosts = world.sets ?? [
     [...peers, "lost 1", "lost 2"].slice(0, Math.max(COPIES, peers.length)),
   ];
-  const sets = hosts.map((members, at) => ({ id: `set ${at + 1}`, members }));
+  const ids = folder.whole.nodes.flatMap((_, at) =>
+    hosts.map((each) => each.map((host) => nodeIdOf(host, at + 1))),
+  );
+  const sets = ids.map((members, at) => ({ id: `set ${at + 1}`, members }));
   const frame = data?.frame ?? 0;
   const member = data && {
-    ...{ nodeId: host, clusterId: data.history, sets, nodeIds: hosts.flat() },
-    setId: sets.find(({ members }) => members.includes(host))?.id ?? "",
+    ...{ nodeId, clusterId: data.history, sets, nodeIds: ids.flat() },
+    setId: sets.find(({ members }) => members.includes(nodeId))?.id ?? "",
     last: { index: frame, clockMs: frame },
   };
   const entered = data?.isRestored
@@ -94,7 +100,7 @@ function recover(world: World, folder: MachineFolder, { without, isDryRun }: Rec
   );
   if (place === undefined || orphans.length === 0)
     return { reported: [], problems: ["no node waits for its cluster"], losses: [] };
-  const reported = orphans.map(({ host }) => host);
+  const reported = orphans.map(idOf);
   if (without.some((id) => reported.includes(id))) world.violations.push("a survivor is given up");
   if (world.documents[place] !== undefined)
     return { reported, problems: ["ZooKeeper has a cluster at this path"], losses: [] };
@@ -110,6 +116,7 @@ export function rescueOn(
 ) {
   if (Bun.semver.order(debian?.version ?? machine.version ?? "0.0.0", "0.13.0") < 0)
     throw new Error(`${machine.host} has no program with rescue-step`);
+  const service = serviceOn(machine, folder.service("node")!);
   const backupOf = (source?: BackupSource) => source?.place ?? folder.settings.get("backup-to")!;
   return {
     describe: () => describeData(world, machine, folder),
@@ -123,12 +130,12 @@ export function rescueOn(
       return planRestore(world, backupOf(source), wish);
     },
     fetchSet({ clusterId, plan }: RestorePlan, _: number, source?: BackupSource) {
-      machine.fetched = undefined;
+      service.fetched = undefined;
       if (
         world.backups[backupOf(source)]!.some((it) => it.history === plan.history && it.isDamaged)
       )
         throw new ToolError("a piece is damaged");
-      machine.fetched = { history: clusterId, frame: plan.momentMs, format: 10, isRestored: true };
+      service.fetched = { history: clusterId, frame: plan.momentMs, format: 10, isRestored: true };
     },
     foundCluster({ clusterId }: RestorePlan) {
       const place = placeIn(world, folder);
@@ -137,12 +144,11 @@ export function rescueOn(
       if (world.documents[place] !== clusterId) throw new ToolError("the path has another cluster");
     },
     enterSet() {
-      const service = serviceOn(machine, folder.service("node")!);
-      if (machine.fetched === undefined) return;
+      if (service.fetched === undefined) return;
       if (service.data !== undefined || service.isEnabled || service.activity !== "stopped")
         world.violations.push(`a set enters the directory of ${machine.host}, which is in use`);
-      service.data = machine.fetched;
-      machine.fetched = undefined;
+      service.data = service.fetched;
+      service.fetched = undefined;
     },
     recover: (words: RecoveryWords) => recover(world, folder, words),
   };

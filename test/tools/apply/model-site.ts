@@ -18,11 +18,13 @@ import { machineFinding } from "../../../src/tools/setup/machine-findings.ts";
 import { ToolError } from "../../../src/tools/tool-error.ts";
 import { SimulatedClock } from "../../support/simulated-clock.ts";
 import {
+  idOf,
   isCurrent,
   isServing,
   loadedBy,
   type ModelMachine,
-  members,
+  memberNodes,
+  numberOf,
   processes,
   readFiles,
   serviceOn,
@@ -193,14 +195,14 @@ function sessionOn(
 function checkOf(world: World, without: string | undefined): CheckObstacle[] {
   if (!isServing(world)) return [{ text: "The cluster does not serve." }];
   const nodes = processes(world, "node");
-  const missing = [...new Set([...members(world), ...nodes.map(({ host }) => host)])].filter(
-    (host) => host !== without && !nodes.some((each) => each.host === host && isCurrent(each)),
-  );
+  const missing = [...memberNodes(world), ...nodes]
+    .filter((node) => node.host !== without)
+    .filter((node) => !isCurrent(node) || nodes.every(({ service }) => service !== node.service));
   const unfixed = Object.entries(world.findings).filter(([, line]) =>
     nodes.some(({ service }) => !service.loaded!.files["dkv.conf"]!.includes(line)),
   );
   return [
-    ...missing.map((host) => ({ text: `Node ${host} is not current.` })),
+    ...[...new Set(missing.map(idOf))].map((id) => ({ text: `Node ${id} is not current.` })),
     ...unfixed.map(([finding]) => ({ finding, text: `It has ${finding}.` })),
   ];
 }
@@ -215,7 +217,7 @@ function clusterIn(world: World): Immediate<ClusterAccess> {
       mode: running().length > 0 ? world.mode : undefined,
       nodes: [
         ...running().map((node) => ({
-          id: node.host,
+          id: idOf(node),
           address: loadedBy(node).address,
           isPrimary: node.host === world.primary,
           isHealthy: isCurrent(node),
@@ -225,11 +227,11 @@ function clusterIn(world: World): Immediate<ClusterAccess> {
             ...Object.entries(world.info ?? {}),
           ]),
         })),
-        ...members(world)
-          .filter((host) => !world.machines[host]!.answers)
-          .map((host) => ({
-            id: host,
-            address: `${host}:6379`,
+        ...memberNodes(world)
+          .filter(({ host }) => !world.machines[host]!.answers)
+          .map((node) => ({
+            id: idOf(node),
+            address: `${node.host}:${6378 + numberOf(node.service)}`,
             isPrimary: false,
             isHealthy: false,
             info: new Map(),
@@ -246,8 +248,10 @@ function clusterIn(world: World): Immediate<ClusterAccess> {
       world.primary = successor?.host ?? world.primary;
       return successor && loadedBy(successor).address;
     },
-    ask({ host }, words) {
-      const node = running().find((each) => each.host === host);
+    ask({ host, port }, words) {
+      const node = running().find(
+        (each) => each.host === host && loadedBy(each).endpoint.port === port,
+      );
       if (node === undefined) throw new ToolError(`${host} does not answer`);
       return answerOf(world, node, words);
     },
@@ -255,9 +259,9 @@ function clusterIn(world: World): Immediate<ClusterAccess> {
     shard() {
       world.mode = "sharded";
     },
-    forget(host) {
+    forget(id) {
       if (running().filter(isCurrent).length < 3) return "ERR the node is still a member";
-      world.machines[host]!.isForgotten = true;
+      memberNodes(world).find((node) => idOf(node) === id)!.service.isForgotten = true;
       return undefined;
     },
     save: () => [],

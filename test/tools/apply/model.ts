@@ -30,11 +30,15 @@ export interface ModelData {
 
 export interface ModelService {
   readonly kind: MachineService["kind"];
+  readonly unit: string;
   activity: ServiceState["activity"];
   isEnabled: boolean;
   owed?: OwedWork | undefined;
   data?: ModelData | undefined;
   aside: ModelData[];
+  /** The replica set that a restore has put beside the data. */
+  fetched?: ModelData | undefined;
+  isForgotten?: boolean;
   /** What its process has read. */
   loaded?: { files: ModelFiles; version: string; programs: string[] } | undefined;
   /** Since its start, while it had a quorum. */
@@ -51,9 +55,6 @@ export interface ModelMachine {
   applied: Record<string, string>;
   replaced: ModelFiles[];
   canWriteBackup: boolean;
-  /** The replica set that a restore has put beside the data. */
-  fetched?: ModelData | undefined;
-  isForgotten?: boolean;
   lockHolder?: string | undefined;
   /** By unit. A service appears when it is first looked at. */
   services: Record<string, ModelService>;
@@ -140,7 +141,14 @@ export const toFileSet = (files: ModelFiles) =>
   new Map(Object.entries(files).map(([name, text]) => [name, Buffer.from(text, "latin1")]));
 
 export function serviceOn(machine: ModelMachine, { unit, kind }: MachineService): ModelService {
-  machine.services[unit] ??= { kind, activity: "stopped", isEnabled: false, aside: [], ticks: 0 };
+  machine.services[unit] ??= {
+    kind,
+    unit,
+    activity: "stopped",
+    isEnabled: false,
+    aside: [],
+    ticks: 0,
+  };
   return machine.services[unit];
 }
 
@@ -163,7 +171,7 @@ const parsed = new WeakMap<ModelFiles, MachineFolder>();
 export function loadedBy({ host, service }: Process): MachineFolder {
   const { files } = service.loaded!;
   if (!parsed.has(files)) parsed.set(files, new MachineFolder(host, "", toFileSet(files)));
-  return parsed.get(files)!;
+  return parsed.get(files)!.viewOf(service);
 }
 
 export const isCurrent = ({ service }: Process) =>
@@ -173,12 +181,20 @@ const votersOf = ({ service }: Process) =>
   service.loaded!.files["zoo.cfg"]!.match(/^server\./gm)!.length;
 
 /** The nodes that the cluster counts on: those with its data, running or not. */
-export function members({ machines }: World): string[] {
-  const isMember = ({ kind, data }: ModelService) => kind === "node" && data !== undefined;
-  return Object.values(machines).flatMap(({ host, services, isForgotten }) =>
-    Object.values(services).some(isMember) && isForgotten !== true ? host : [],
-  );
+export function memberNodes({ machines }: World): Process[] {
+  return Object.values(machines)
+    .flatMap(({ host, services }) => Object.values(services).map((service) => ({ host, service })))
+    .filter(({ service }) => service.kind === "node" && service.data && !service.isForgotten);
 }
+
+export const members = (world: World) => [...new Set(memberNodes(world).map(({ host }) => host))];
+
+/** From 1. In the model, nodes with the same number form a set. */
+export const numberOf = ({ unit }: { readonly unit: string }) => Number(unit.split("@")[1] ?? 1);
+
+export const nodeIdOf = (host: string, number: number) =>
+  number === 1 ? host : `${host}/${number}`;
+export const idOf = ({ host, service }: Process) => nodeIdOf(host, numberOf(service));
 
 export function isServing(world: World): boolean {
   return world.primary !== undefined && processes(world, "node").filter(isCurrent).length >= 2;
@@ -266,7 +282,7 @@ export function stopService(world: World, machine: ModelMachine, described: Mach
       (each) => each.host !== host && isCurrent(each),
     );
     const needed =
-      service.kind === "node" ? members(world).filter((each) => each !== host).length : 2;
+      service.kind === "node" ? memberNodes(world).filter((each) => each.host !== host).length : 2;
     if (others.length < needed)
       world.outages.push(`${described.unit} on ${host} stops while another is down`);
     if (service.kind === "node" && world.primary === host)
@@ -293,12 +309,22 @@ export function startService(world: World, machine: ModelMachine, described: Mac
     world.violations.push(`dkv ${version} on ${host} cannot read its directory`);
   const programs = described.programFiles.map((path) => machine.programs[path]!);
   Object.assign(service, { activity: "starting", loaded: { files, version, programs }, ticks: 0 });
+  const shares = processes(world, "node")
+    .filter((each) => each.host === host)
+    .map((each) => Number(loadedBy(each).settings.get("machine-nodes") ?? 1));
+  if (shares.some((count) => count < shares.length))
+    world.violations.push(`the nodes on ${host} exceed its budget`);
+}
+
+function servicesOn({ host, files }: ModelMachine): MachineService[] {
+  const { services } = new MachineFolder(host, "", toFileSet(files));
+  return [...SERVICES.filter(({ unit }) => services.every((it) => it.unit !== unit)), ...services];
 }
 
 /** Each machine that answers loses its processes, and starts its enabled services. */
 export function bootAll(world: World): void {
   for (const machine of Object.values(world.machines).filter(({ answers }) => answers))
-    for (const described of SERVICES) {
+    for (const described of servicesOn(machine)) {
       const service = serviceOn(machine, described);
       Object.assign(service, { activity: "stopped", loaded: undefined, owed: undefined, ticks: 0 });
       if (service.isEnabled) startService(world, machine, described);

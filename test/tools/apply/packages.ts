@@ -1,7 +1,7 @@
 /** Small Debian packages with the files of dkv's. */
 import * as fs from "node:fs";
 import { dirname, join } from "node:path";
-import { PROGRAM, SERVICES } from "../../../src/tools/apply/folder/services.ts";
+import { NODE_TEMPLATE, PROGRAM, SERVICES } from "../../../src/tools/apply/folder/services.ts";
 
 function tarOf(directory: string, files: Record<string, string>): Buffer {
   for (const [name, content] of Object.entries(files)) {
@@ -26,7 +26,12 @@ export function writePackage(
 ): string {
   const programs = SERVICES.flatMap(({ programFiles }) => programFiles).map((name) => [name, name]);
   const control = `Package: dkv\nVersion: ${version}\nArchitecture: amd64\n`;
-  const data = { ...Object.fromEntries(programs), [PROGRAM]: version, ...files };
+  const data = {
+    ...Object.fromEntries(programs),
+    [NODE_TEMPLATE]: "unit",
+    [PROGRAM]: version,
+    ...files,
+  };
   const members = [
     arMember("debian-binary", Buffer.from("2.0\n")),
     arMember("control.tar.gz", tarOf(`${path}.tree`, { control })),

@@ -3,9 +3,9 @@ import { expect } from "bun:test";
 import type { ApplyFlags, Procedure, RunFlags } from "../../../src/tools/apply/procedure.ts";
 import type { RotateFlags } from "../../../src/tools/rotate/rotation.ts";
 import { ROTATION_SCENARIOS } from "../rotate/scenarios.ts";
-import { Bench, HOSTS, LATER_HOSTS, NEW, OLD, packageOf } from "./bench.ts";
+import { Bench, HOSTS, LATER_HOSTS, NEW, OLD, packageOf, WITH_SETS } from "./bench.ts";
 import { GATEWAY_SCENARIOS } from "./gateway-scenarios.ts";
-import { emptyMachine, members } from "./model.ts";
+import { emptyMachine, memberNodes, members } from "./model.ts";
 
 export type ScenarioFlags = Partial<ApplyFlags & RotateFlags>;
 
@@ -82,6 +82,26 @@ export const SCENARIOS: readonly Scenario[] = [
     },
     verify: ({ world }, round) =>
       expect([world.mode, members(world).length, world.stops]).toEqual(["sharded", 5 + round, []]),
+  },
+  {
+    name: "more sets",
+    async prepare() {
+      const bench = await Bench.serving();
+      bench.world.mode = "sharded";
+      return bench;
+    },
+    occasion: (_, round) => ({ sets: 2 * round, package: packageOf(WITH_SETS) }),
+    verify: ({ world }, round) =>
+      expect([memberNodes(world).length, world.stops.length]).toEqual([6 * round, 6 * round - 3]),
+  },
+  {
+    name: "changed settings of several sets",
+    prepare: () => Bench.serving(WITH_SETS, { sets: 2 }),
+    occasion(bench, round) {
+      bench.set("maxclients", `${round}000`);
+      return {};
+    },
+    verify: ({ world }, round) => expect(world.stops.length).toBe(6 * round),
   },
   ...GATEWAY_SCENARIOS,
   ...ROTATION_SCENARIOS,

@@ -45,7 +45,7 @@ esac`,
   "dpkg-deb": `ar p "$2" data.tar.gz | gzip -d`,
   "apt-get": `for last; do :; done
 [ "$last" != update ] || exit 100
-ar p "$last" data.tar.gz | tar -xz --no-overwrite-dir -C "$ROOT" && printf 'installed 0.13.0' >"$ROOT/version"`,
+ar p "$last" data.tar.gz | tar -xz --no-overwrite-dir -C "$ROOT" && printf 'installed 0.14.0' >"$ROOT/version"`,
   setpriv: `shift 3; exec "$@"`,
 };
 
@@ -266,6 +266,14 @@ describe("a session", () => {
     expect(fs.readdirSync(join(root, "usr/bin"))).toEqual([]);
   });
 
+  test("uploads a package whole if two calls need it at once", async () => {
+    const path = writePackage(join(root, "old.deb"), "0.11.0", { [PROGRAM]: OLD_PROGRAM });
+    const debian = readPackage(path, new LocalSystem());
+    const session = await open();
+    const check = () => session.checkFiles(folderWith({ "dkv.conf": "port 1\n" }), debian);
+    expect(await Promise.all([check(), check()])).toEqual([[], []]);
+  });
+
   test("makes the backup's folder, or says why it cannot", async () => {
     const session = await open();
     await expect(session.prepareBackup("/var/backups/dkv/main")).rejects.toThrow(
@@ -290,7 +298,7 @@ test("cluster install --update says whether it has changed the machine, and rest
     return { status, last: output.join("").trim().split("\n").at(-1)!.split(/[.:]/)[0], stopped };
   };
   const out = join(root, "cluster");
-  const debian = writePackage(join(root, "dkv.deb"), "0.13.0", { [PROGRAM]: OLD_PROGRAM });
+  const debian = writePackage(join(root, "dkv.deb"), "0.14.0", { [PROGRAM]: OLD_PROGRAM });
   await run("init", "db1", "db2", "db3", "--out", out);
   const update = (...more: string[]) => run("install", "--update", join(out, "db1"), ...more);
   expect(await update("--package", debian)).toEqual({ status: 0, last: "Changed", stopped: [] });

@@ -42,6 +42,48 @@ function filesOf(folder: string): Record<string, string> {
   );
 }
 
+describe("cluster init --sets", () => {
+  test("gives each node its own ports and directory, and a part of the memory", async () => {
+    expect(await init(...HOSTS, "--sets", "2")).toEqual(ending(0, "8080-8081"));
+    const view = { read: () => undefined, totalBytes: 10 * 2 ** 30 };
+    for (const [at, dir] of ["data", "data-2"].entries()) {
+      const config = Config.load({
+        argv: [ownFile(`node-${at + 1}.conf`)],
+        environment: {},
+        machine: view,
+      });
+      expect(clusterSettings(config, { addresses: [], readText: read })).toMatchObject({
+        shape: { mode: "sharded", initialSets: 2, sharesMachines: true },
+        announced: { port: 6379 + at, peerPort: 16_379 + at },
+      });
+      expect([config.get("dir"), config.memoryBytes]).toEqual([`/var/lib/dkv/${dir}`, 3 * 2 ** 30]);
+      expect([config.get("cluster-spread-primaries"), config.get("redis-compatibility")]).toEqual([
+        true,
+        "8",
+      ]);
+    }
+  });
+
+  test.each(["0", "33", "1.5", "--tls"])("refuses %s", async (count) => {
+    expect(await init(...HOSTS, "--sets", count)).toEqual(ending(2, "from 1 to 32"));
+  });
+
+  test("has each node checked, installed and bundled", async () => {
+    await init(...HOSTS, "--sets", "2");
+    machine.listeners.set(6380, ["redis-server"]);
+    expect(await install()).toEqual(ending(2, "has port 6380"));
+    machine.listeners.set(6380, ["dkv", "/etc/dkv/node-2.conf"]);
+    expect((await install()).status).toBe(0);
+    expect(machine.started).toEqual(["enable --now --no-block dkv-zookeeper dkv@1 dkv@2"]);
+    machine.journals.set("dkv@2", '2030-01-01T00:00:00+0000 db dkv[7]: {"level":30,"port":6380}');
+    const bundle = join(scratch, "bundle.tar.gz");
+    await cluster(machine, "check", "--local", "--bundle", bundle);
+    const files = await new Bun.Archive(fs.readFileSync(bundle)).files();
+    for (const name of ["node-2.conf", "dkv@2.journal"])
+      expect(await files.get(`dkv-bundle/machine/${name}`)!.text()).toContain("6380");
+  });
+});
+
 describe("cluster init", () => {
   test("writes the settings of one plain cluster, for names and both kinds of addresses", async () => {
     const backup = "/var/backups/dkv/a b";

@@ -10,13 +10,19 @@ import {
   isCutShort,
   ZOOKEEPER_FILES,
 } from "../../setup/machine-files.ts";
+import { isNodeFile } from "../../setup/machine-nodes.ts";
+import { OWN_PATHS } from "../../setup/set-files.ts";
 import { ToolError } from "../../tool-error.ts";
 import type { Site } from "../procedure.ts";
 import type { ClusterFolder, MachineFolder } from "./cluster-folder.ts";
+import { directiveOf } from "./settings-text.ts";
 
 /** Nodes that differ in one of these cannot work together. */
 const SHARED = ["cluster-secret", "cluster-slot-hash"];
 const SHARED_BY_GATEWAYS = ["cluster-secret", "requirepass", "zookeeper-auth"];
+/** Procedures read and edit these once for a machine. */
+const OF_MACHINE =
+  /^(zookeeper|requirepass|cluster-(secret|slot-hash|machine|announce-ip)|backup-(to|key|s3))/;
 const hint = "No machine was changed. Correct that, and run this command again.";
 
 function refuse(problem: string): never {
@@ -39,6 +45,32 @@ function checkDirectives({ settings }: MachineFolder): void {
   }
 }
 
+function checkNodes({ path, nodes }: MachineFolder): void {
+  const owners = new Map<string, string>();
+  for (const { settings, services, endpoint } of nodes) {
+    const { unit, settingsFile, dataDirectory } = services[0]!;
+    const file = join(path, settingsFile);
+    const own = settings.lines.filter(
+      ({ place }) => isNodeFile(settingsFile) && place.startsWith(`${file}:`),
+    );
+    const shared = own.find(({ name }) => OF_MACHINE.test(directiveOf(name)));
+    if (shared !== undefined)
+      refuse(
+        `${shared.place}: all nodes of a machine share ${shared.name}, so it belongs in dkv.conf`,
+      );
+    const paths = OWN_PATHS.map((name) => [
+      name,
+      name === "dir" ? dataDirectory : settings.get(name),
+    ]);
+    for (const [name, value] of [...paths, ["port", `${endpoint.port}`]]) {
+      const line = `${name} ${value}`;
+      if (value && owners.has(line))
+        refuse(`${file} needs its own ${name}: ${owners.get(line)} has ${value}, too`);
+      owners.set(line, unit);
+    }
+  }
+}
+
 /** Throws ToolError. */
 export async function checkMachineFolder(
   machine: MachineFolder,
@@ -56,7 +88,8 @@ export async function checkMachineFolder(
     if (!services.some((service) => service.reads(name)))
       refuse(`${path} has ${name}, but no ${ZOOKEEPER_FILES.has(name) ? "zoo.cfg" : "dkv.conf"}`);
   }
-  checkDirectives(machine);
+  for (const each of new Set([machine, ...machine.nodes])) checkDirectives(each);
+  if (machine.nodes.length > 1) checkNodes(machine);
   const zooCfg = files.get("zoo.cfg");
   if (zooCfg === undefined) return;
   await site.checkZooCfg(join(path, "zoo.cfg"), zooCfg);

@@ -11,9 +11,10 @@ import { decodeText } from "../../../base/disk/text-file.ts";
 import { addressOf } from "../../../base/text/typed-words.ts";
 import { readProperties } from "../../setup/java-properties.ts";
 import { ANY_GATEWAY, GATEWAY_FILE, PLACES, PORTS } from "../../setup/machine-files.ts";
+import { nodesIn } from "../../setup/machine-nodes.ts";
 import { ToolError } from "../../tool-error.ts";
 import { RESCUE_FIELDS } from "./rescue-record.ts";
-import { type MachineService, SERVICES } from "./services.ts";
+import { type MachineService, SERVICES, serviceOfNode } from "./services.ts";
 import { FolderSettings } from "./settings-text.ts";
 
 /** Contents by name, or by path within the cluster's folder. */
@@ -37,35 +38,63 @@ const recordSchema = z.looseObject({
 
 export type FolderRecord = z.infer<typeof recordSchema>;
 
+/** A machine's folder, or the view of it that one of several nodes has: with only that node's settings and service. */
 export class MachineFolder {
   /** The name of its folder, which SSH gets. */
   readonly host: string;
   readonly path: string;
   readonly files: FileSet;
-  /** Those of dkv.conf or gateway.conf, and its includes. */
+  /** Those of its first node or its gateway, with the includes. */
   readonly settings: FolderSettings;
   /** In the order of their start. */
   readonly services: readonly MachineService[];
+  /** A view for each node. A machine with one node is that view itself. */
+  readonly nodes: readonly MachineFolder[];
+  /** The machine with all its services. */
+  readonly whole: MachineFolder;
 
-  constructor(host: string, path: string, files: FileSet) {
+  constructor(
+    host: string,
+    path: string,
+    files: FileSet,
+    view?: { readonly whole: MachineFolder; readonly service: MachineService },
+  ) {
     this.host = host;
     this.path = path;
     this.files = files;
-    this.settings = new FolderSettings(
-      path,
-      files,
-      files.has(GATEWAY_FILE) ? GATEWAY_FILE : "dkv.conf",
+    this.whole = view?.whole ?? this;
+    const own = view
+      ? [view.service]
+      : nodesIn([...files.keys()], (name) => files.get(name)!).map((node, _, all) =>
+          serviceOfNode(node, all),
+        );
+    const first = files.has(GATEWAY_FILE) ? GATEWAY_FILE : (own[0]?.settingsFile ?? "dkv.conf");
+    this.settings = new FolderSettings(path, files, first);
+    this.nodes = own.map((service) =>
+      own.length === 1 ? this : new MachineFolder(host, path, files, { whole: this, service }),
     );
     const directories: Partial<Record<MachineService["kind"], string>> = {
       node: resolve(PLACES.home, this.settings.get("dir") ?? PLACES.data),
       zookeeper: this.zookeeperSetting("dataDir") ?? PLACES.zookeeperData,
     };
-    this.services = SERVICES.filter(({ settingsFile }) => files.has(settingsFile)).map((each) => ({
-      ...each,
-      dataDirectory: directories[each.kind],
-    }));
+    const located = (each: MachineService) => ({ ...each, dataDirectory: directories[each.kind] });
+    this.services = SERVICES.flatMap((each) => {
+      if (each.kind !== "node") return !view && files.has(each.settingsFile) ? located(each) : [];
+      return own.length === 1 ? own.map(located) : this.nodes.flatMap(({ services }) => services);
+    });
   }
 
+  /** The host, and for one of several nodes also its unit. */
+  get name(): string {
+    return this.whole === this ? this.host : `${this.host} (${this.services[0]!.unit})`;
+  }
+
+  /** Returns the view of the node that this service runs, or else the machine. */
+  viewOf({ unit }: Pick<MachineService, "unit">): MachineFolder {
+    return this.nodes.find((node) => node.service("node")!.unit === unit) ?? this;
+  }
+
+  /** Returns the first one of that kind. */
   service(kind: MachineService["kind"]): MachineService | undefined {
     return this.services.find((each) => each.kind === kind);
   }
@@ -140,6 +169,12 @@ export class ClusterFolder {
   /** The machines that have a service of this kind. */
   machinesWith(kind: MachineService["kind"]): MachineFolder[] {
     return this.machines.filter((each) => each.service(kind) !== undefined);
+  }
+
+  /** The first node of each machine, then the second of each, and so on. */
+  get nodes(): MachineFolder[] {
+    const placeOf = (node: MachineFolder) => node.whole.nodes.indexOf(node);
+    return this.machines.flatMap(({ nodes }) => nodes).sort((a, b) => placeOf(a) - placeOf(b));
   }
 
   /** The nodes' own certificates. */

@@ -13,7 +13,7 @@ export function passwordIn(folder: ClusterFolder, file: string): string | undefi
 
 /** Returns the options of client/connection-options.ts. */
 export function connectionOf(folder: ClusterFolder) {
-  const nodes = folder.machinesWith("node");
+  const { nodes } = folder;
   const endpoints = nodes.map(({ endpoint }) => endpoint);
   const isTls = endpoints.some((each) => each.isTls);
   return {

@@ -1,5 +1,6 @@
 /** The services that a machine can run. The files in a machine's folder say which of them it has. */
 import { GATEWAY_FILE, PLACES, ZOOKEEPER_FILES } from "../../setup/machine-files.ts";
+import type { MachineNode } from "../../setup/machine-nodes.ts";
 
 export interface MachineService {
   readonly kind: "zookeeper" | "node" | "gateway";
@@ -18,6 +19,8 @@ export interface MachineService {
 
 export const PROGRAM = "/usr/bin/dkv";
 const UNITS = "/usr/lib/systemd/system";
+
+export const NODE_TEMPLATE = `${UNITS}/dkv@.service`;
 
 /** In the order of their start, with the package's data directories. The settings can name others. */
 export const SERVICES: readonly MachineService[] = [
@@ -49,3 +52,19 @@ export const SERVICES: readonly MachineService[] = [
     reads: (name) => !ZOOKEEPER_FILES.has(name),
   },
 ];
+
+/** Returns the service of one of a machine's nodes. It reads no file of another one. */
+export function serviceOfNode(node: MachineNode, all: readonly MachineNode[]): MachineService {
+  const { unit, settingsFile } = node;
+  const single = SERVICES.find(({ kind }) => kind === "node")!;
+  const foreign = all.flatMap((it) =>
+    it === node || it.unit === single.unit ? [] : it.settingsFile,
+  );
+  return {
+    ...single,
+    unit,
+    settingsFile,
+    programFiles: unit === single.unit ? single.programFiles : [PROGRAM, NODE_TEMPLATE],
+    reads: (name) => single.reads(name) && !foreign.includes(name),
+  };
+}

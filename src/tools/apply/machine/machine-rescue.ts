@@ -70,6 +70,8 @@ export interface RescueRequest {
   readonly task: RescueTask;
   /** In base64, by name. */
   readonly files: Readonly<Record<string, string>>;
+  /** The file of the node that is meant. Default: dkv.conf. */
+  readonly settingsFile?: string | undefined;
   readonly source?: BackupSource | undefined;
 }
 
@@ -127,7 +129,13 @@ export class ShellRescue implements MachineRescue {
   async #call(task: RescueTask, source?: BackupSource): Promise<unknown> {
     const { host, files } = this.#folder;
     const encoded = [...files].map(([name, content]) => [name, content.toString("base64")]);
-    const request: RescueRequest = { task, source, files: Object.fromEntries(encoded) };
+    const settingsFile = this.#folder.service("node")?.settingsFile;
+    const request: RescueRequest = {
+      task,
+      source,
+      settingsFile,
+      files: Object.fromEntries(encoded),
+    };
     const limitMs = task.kind === "fetch" ? FETCH_MS : LOOK_MS;
     const output = await this.#shell.step(Buffer.from(JSON.stringify(request)), limitMs);
     if (!/^\{.*\}\n$/.test(output))

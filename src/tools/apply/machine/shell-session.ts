@@ -76,6 +76,7 @@ export class ShellSession implements MachineSession {
   readonly #clock: Clock;
   /** As LocalSystem.pathOf. */
   readonly #pathOf: (path: string) => string;
+  #lastUpload: Promise<unknown> = Promise.resolve();
 
   constructor(host: string, shell: RootShell, clock: Clock, pathOf: (path: string) => string) {
     this.host = host;
@@ -166,7 +167,14 @@ export class ShellSession implements MachineSession {
     };
   }
 
-  async #upload({ content }: DebianPackage): Promise<string> {
+  /** The steps for several nodes may ask at once, and their pieces must not mix. */
+  #upload(debian: DebianPackage): Promise<string> {
+    const path = this.#lastUpload.then(() => this.#send(debian));
+    this.#lastUpload = path.catch(() => undefined);
+    return path;
+  }
+
+  async #send({ content }: DebianPackage): Promise<string> {
     const path = this.#pathOf(UPLOAD);
     const args = [path, sha256Of(content)];
     const isThere = async () =>

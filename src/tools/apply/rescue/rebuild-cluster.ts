@@ -7,7 +7,7 @@
  * have started: those may hold acknowledged writes.
  */
 import { Option } from "commander";
-import { counted } from "../../../base/text/figures.ts";
+import { counted, listText } from "../../../base/text/figures.ts";
 import { EXIT_FAILED, ToolError } from "../../tool-error.ts";
 import { listArgument } from "../apply-options.ts";
 import type { MachineFolder } from "../folder/cluster-folder.ts";
@@ -64,14 +64,16 @@ const frameOf = ({ last }: NodeMembership) => last?.index ?? 0;
 function survivorsOf(context: Context, described: Descriptions): Survivor[] {
   const { folder, flags } = context;
   const replaced = replacementsOf(flags.replace).map(({ to }) => to);
-  const named = [...new Set(flags.from)].map((host) => {
-    const machine = requireMachine(folder, host);
-    const member = described.get(host)?.member;
+  const named = [...new Set(flags.from)].flatMap((host) => {
+    const own = requireMachine(folder, host).nodes.flatMap((machine) => {
+      const { member } = described.get(machine.name)!;
+      return member !== undefined && member.setId !== "" ? { ...member, machine } : [];
+    });
     if (replaced.includes(host))
       throw new ToolError(`--from and --replace both name ${host}`, {
         hint: "Leave it out of one.",
       });
-    if (member !== undefined && member.setId !== "") return { ...member, machine };
+    if (own.length > 0) return own;
     throw new ToolError(`${host} has no data of a replica set`, {
       hint: "Name a machine that has. Without one, use --restore.",
     });
@@ -80,13 +82,13 @@ function survivorsOf(context: Context, described: Descriptions): Survivor[] {
   const foreign = named.find((each) => each.clusterId !== clusterId);
   if (foreign !== undefined)
     throw new ToolError(
-      `${first.host} and ${foreign.machine.host} have data of different clusters`,
+      `${first.name} and ${foreign.machine.name} have data of different clusters`,
       {
         hint: "Leave one of them out.",
       },
     );
-  const others = folder.machinesWith("node").flatMap((machine) => {
-    const { member } = described.get(machine.host)!;
+  const others = folder.nodes.flatMap((machine) => {
+    const { member } = described.get(machine.name)!;
     const isChosen = flags.from!.includes(machine.host) || replaced.includes(machine.host);
     const isStarted = stateOf(context, machine, "node")!.activity !== "stopped";
     return !isChosen && isStarted && member?.clusterId === clusterId ? { ...member, machine } : [];
@@ -160,6 +162,18 @@ async function lossNotes(context: Context, survivors: readonly Survivor[]): Prom
   return typeof backup === "string" ? [...notes, `The backup was not compared: ${backup}`] : notes;
 }
 
+function staleNotes(
+  { host, name }: MachineFolder,
+  described: Descriptions,
+  { clusterId }: Survivor,
+): string[] {
+  const { member } = described.get(name)!;
+  if (member?.clusterId !== clusterId) return [];
+  return [
+    `${name} HAS DATA of this cluster, ${counted(frameOf(member), "frame")}, which is moved aside. To use it, add ${host} to --from.`,
+  ];
+}
+
 function recoverStep(context: Context, survivors: readonly Survivor[]): Step {
   const { folder, flags, site } = context;
   const { machine } = survivors[0]!;
@@ -180,7 +194,7 @@ function recoverStep(context: Context, survivors: readonly Survivor[]): Step {
         {
           text: `There is no report of ${hostsText(machinesOf(silent))}. ${reported.length === 0 ? problems.join(" ") : ""}`,
           advice:
-            "Read journalctl -u dkv there. To give up a machine's data, name it in --replace.",
+            "Read journalctl -u 'dkv*' there. To give up a machine's data, name it in --replace.",
         },
       ];
     });
@@ -193,16 +207,14 @@ function recoverStep(context: Context, survivors: readonly Survivor[]): Step {
 
 /** A survivor that runs with the right files continues to serve, if it can. */
 function survivorSteps(context: Context, machines: readonly MachineFolder[]): Step[] {
-  return servicesOf(machines, "node").flatMap((placed) => {
-    const { machine, service } = placed;
+  const nodes = servicesOf(machines, "node");
+  const starts = nodes.flatMap(({ machine, service }) => {
     const { work } = changeOf(context, machine).services.find((it) => it.service === service)!;
     const action = work === "start" ? "start" : "restart";
     const isDue = work !== undefined && work !== "check";
-    return [
-      ...writeSteps(context, [placed]),
-      ...(isDue ? [startStep(context, machine, service, action)] : []),
-    ];
+    return isDue ? startStep(context, machine, service, action) : [];
   });
+  return [...writeSteps(context, nodes), ...starts];
 }
 
 /** Starts all that is not running. The metadata is there, so an empty node joins. */
@@ -239,7 +251,8 @@ async function plan(given: Context): Promise<ProcedurePlan> {
     requireProgram(given, host, given.states.get(host)!);
   requireNoOtherCluster(given);
   if (isRecovered(given, options)) {
-    const lost = given.folder.machines.filter(({ host }) => earlier!.cleared!.includes(host));
+    const all = new Set([...given.folder.machines, ...given.folder.nodes]);
+    const lost = [...all].filter(({ name }) => earlier!.cleared!.includes(name));
     return { notes: ["The metadata is rebuilt already."], steps: joinSteps(given, lost, earlier!) };
   }
   // An ensemble of others cannot be emptied.
@@ -248,10 +261,15 @@ async function plan(given: Context): Promise<ProcedurePlan> {
     ? withZookeeperPath(given.folder, site.system.makeSecret())
     : given.folder;
   const context = { ...given, folder };
-  const described = await describeAll(context, folder.machinesWith("node"), "before");
+  const described = await describeAll(context, folder.nodes, "before");
   const survivors = survivorsOf(context, described);
   const kept = machinesOf(survivors);
-  const lost = folder.machines.filter((each) => !kept.includes(each));
+  const lostMachines = folder.machines.filter(
+    ({ nodes }) => !nodes.some((it) => kept.includes(it)),
+  );
+  const isLostAlone = (node: MachineFolder) =>
+    !kept.includes(node) && !lostMachines.includes(node.whole);
+  const lost = [...lostMachines, ...folder.nodes.filter(isLostAlone)];
   // An unfinished rebuild or restore has changed the ensemble, or its path.
   if (earlier === undefined || earlier.procedure === "replace" || earlier.isOnlyChecking === true) {
     for (const { host } of kept)
@@ -259,21 +277,16 @@ async function plan(given: Context): Promise<ProcedurePlan> {
     requireLostMajority(context, survivors);
   }
   const lostNodes = servicesOf(lost, "node");
-  for (const { machine } of lostNodes) requireMovable(machine.host, described.get(machine.host)!);
-  const stale = lostNodes.flatMap(({ machine: { host } }) => {
-    const { member } = described.get(host)!;
-    if (member?.clusterId !== survivors[0]!.clusterId) return [];
-    return `${host} HAS DATA of this cluster, ${counted(frameOf(member), "frame")}, which is moved aside. To use it, add ${host} to --from.`;
-  });
+  for (const { machine } of lostNodes) requireMovable(machine.host, described.get(machine.name)!);
   const recorded = folder.record.histories;
   const histories = recorded && [...new Set([survivors[0]!.clusterId, ...recorded])];
   const begun: Unfinished = { procedure: "from", options, former: formerAddresses(context) };
-  const unfinished = { ...begun, cleared: lost.map(({ host }) => host) };
+  const unfinished = { ...begun, cleared: lost.map(({ name }) => name) };
   return {
     notes: [
-      `This rebuilds the cluster from ${hostsText(kept)}.${lostNodes.length > 0 ? ` ${hostsText(lostNodes.map(({ machine }) => machine))} will join without data, and the lost machines must stay off.` : ""}`,
+      `This rebuilds the cluster from ${hostsText(kept)}.${lostNodes.length > 0 ? ` ${listText(lost.flatMap(({ name, nodes }) => (nodes.length > 0 ? name : [])))} will join without data, and the lost machines must stay off.` : ""}`,
       ...(await lossNotes(context, survivors)),
-      ...stale,
+      ...lostNodes.flatMap(({ machine }) => staleNotes(machine, described, survivors[0]!)),
     ],
     steps: [
       ...equipSteps(context, folder.machines),
@@ -288,7 +301,7 @@ async function plan(given: Context): Promise<ProcedurePlan> {
       recoverStep(context, survivors),
       ...writeSteps(
         context,
-        servicesOf(lost).filter(({ service }) => service.kind !== "zookeeper"),
+        servicesOf(lostMachines).filter(({ service }) => service.kind !== "zookeeper"),
       ),
       noteStep(folder, "that the metadata is rebuilt", { unfinished }),
       ...joinSteps(context, lost, unfinished),

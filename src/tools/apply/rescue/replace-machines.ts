@@ -66,8 +66,9 @@ async function lookThrough(context: Context, machines: readonly MachineFolder[])
   );
   const cluster = site.openCluster(folder.with(others.map((path) => [path, undefined])));
   try {
-    // Without the check's trials, nodes show a ZooKeeper server for some seconds after its end.
-    await cluster.check();
+    // Without the check's trials, nodes show a ZooKeeper server for some seconds after its end. Only a new name depends on that.
+    if (replacementsOf(context.flags.replace).some(({ from, to }) => from !== to))
+      await cluster.check();
     return await cluster.look();
   } finally {
     cluster.close();
@@ -76,7 +77,7 @@ async function lookThrough(context: Context, machines: readonly MachineFolder[])
 
 /** Throws ToolError if a machine that is to be replaced still works. */
 function requireGone(old: MachineFolder, isRenamed: boolean, { nodes }: ClusterState): void {
-  const own = nodes.filter(({ address }) => address === old.address);
+  const own = nodes.filter(({ address }) => old.nodes.some((it) => it.address === address));
   const isServer = (line: string) =>
     line.split(",").includes(`host=${old.endpoint.host}`) && /state=(leader|follower)\b/.test(line);
   const seen = nodes.flatMap(({ info }) => [...info]);
@@ -85,9 +86,10 @@ function requireGone(old: MachineFolder, isRenamed: boolean, { nodes }: ClusterS
   const isAlive = isRenamed
     ? hasServer || own.some(({ info }) => info.size > 0)
     : own.some(({ isHealthy }) => isHealthy);
+  const units = old.services.map(({ unit }) => unit).reverse();
   if (isAlive)
     throw new ToolError(`${old.host} still answers as a member of the cluster`, {
-      hint: `To replace it anyway, pass \`dkv cluster check --without ${old.host}\`, and run there: sudo systemctl disable --now dkv${old.service("zookeeper") ? " dkv-zookeeper" : ""}`,
+      hint: `To replace it anyway, pass \`dkv cluster check --without ${old.host}\`, and run there: sudo systemctl disable --now ${units.join(" ")}`,
     });
 }
 
@@ -175,8 +177,8 @@ export function forgetSteps(context: ProcedureContext, addresses: readonly strin
 
 /** Returns the addresses of the machines that get a new name, with those that an unfinished rescue has not forgotten. */
 export function formerAddresses({ storedFolder, folder }: ProcedureContext): string[] {
-  const present = folder.machinesWith("node").map(({ address }) => address);
-  const stored = storedFolder.machinesWith("node").map(({ address }) => address);
+  const present = folder.nodes.map(({ address }) => address);
+  const stored = storedFolder.nodes.map(({ address }) => address);
   const all = new Set([...(storedFolder.record.unfinished?.former ?? []), ...stored]);
   return [...all].filter((address) => !present.includes(address));
 }

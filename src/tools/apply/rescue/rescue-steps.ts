@@ -26,7 +26,7 @@ export type Unfinished = NonNullable<FolderRecord["unfinished"]>;
 type Kind = MachineService["kind"];
 
 export const hostsText = (machines: readonly MachineFolder[]) =>
-  listText(machines.map(({ host }) => host));
+  listText([...new Set(machines.map(({ host }) => host))]);
 
 export const timeText = (ms: number) => dateAt(ms).toISOString();
 
@@ -42,14 +42,16 @@ export function stateOf(
 }
 
 export function changeOf(context: ProcedureContext, machine: MachineFolder): MachineChange {
-  return compareMachine(machine, context.states.get(machine.host)!, context);
+  return compareMachine(machine.whole, context.states.get(machine.host)!, context);
 }
 
-/** Returns the services of one kind, or all, in the order of their start. */
+/** Returns the services of one kind, or all, in the order of their start. A node comes with its view. */
 export function servicesOf(machines: readonly MachineFolder[], kind?: Kind): PlacedService[] {
   return machines.flatMap((machine) =>
     machine.services.flatMap((service) =>
-      kind === undefined || service.kind === kind ? { machine, service } : [],
+      kind === undefined || service.kind === kind
+        ? { machine: machine.viewOf(service), service }
+        : [],
     ),
   );
 }
@@ -92,13 +94,14 @@ export async function onAll<T>(tasks: readonly Promise<T>[]): Promise<T[]> {
   return await Promise.all(tasks);
 }
 
+/** Returns the descriptions of nodes, by MachineFolder.name. */
 export async function describeAll(
   context: ProcedureContext,
   machines: readonly MachineFolder[],
   when: "before" | "after",
 ): Promise<Map<string, DataDescription>> {
   const described = machines.map(
-    async (each) => [each.host, await rescueOf(context, each, when).describe()] as const,
+    async (each) => [each.name, await rescueOf(context, each, when).describe()] as const,
   );
   return new Map(await onAll(described));
 }
@@ -145,9 +148,10 @@ export function asideSteps(context: ProcedureContext, placed: readonly PlacedSer
 }
 
 export function writeSteps(context: ProcedureContext, placed: readonly PlacedService[]): Step[] {
-  return placed.flatMap(({ machine, service }) =>
+  const kinds = new Map(placed.map((it) => [`${it.machine.host} ${it.service.kind}`, it]));
+  return [...kinds.values()].flatMap(({ machine, service }) =>
     changeOf(context, machine)
-      .services.filter((each) => each.service.unit === service.unit)
+      .services.filter((each) => each.service.kind === service.kind)
       .flatMap((each) => fileSteps(context, each)),
   );
 }

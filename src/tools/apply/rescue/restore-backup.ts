@@ -8,7 +8,7 @@
  * there. Their sets wait for the fetched data, so an empty node can neither begin a cluster nor be elected.
  * The new cluster's id is chosen with the plan, and names its history. So the folder has it before any node does.
  */
-import { resolve } from "node:path";
+import { dirname, resolve } from "node:path";
 import { InvalidArgumentError, Option } from "commander";
 import { bytesText, counted } from "../../../base/text/figures.ts";
 import { ToolError } from "../../tool-error.ts";
@@ -126,15 +126,15 @@ function sourceOf({ flags, folder, site }: ProcedureContext<ApplyFlags>): Backup
   return { place, secondKey, key: read(sourceKey), credentials: read(sourceCredentials) };
 }
 
-/** Returns the machine that gets each set's data. Those of `--add` repeat the zones of the first three, so the choice rotates. */
+/** Returns the node that gets each set's data. Those of `--add` repeat the zones of the first three, so the choice rotates. */
 function holdersOf({ folder }: ProcedureContext, { plan }: RestorePlan): MachineFolder[] {
-  const nodes = folder.machinesWith("node");
+  const { nodes } = folder;
   const share = Math.floor(nodes.length / plan.sets.length);
   return plan.sets.map((_, at) => nodes[at * share + (at % share)]!);
 }
 
-const clusterOn = ({ described }: Context, { host }: MachineFolder) => {
-  const { member, restored } = described.get(host)!;
+const clusterOn = ({ described }: Context, { name }: MachineFolder) => {
+  const { member, restored } = described.get(name)!;
   return restored?.stage === "entering" || restored?.stage === "entered"
     ? restored.clusterId
     : member?.clusterId;
@@ -152,7 +152,7 @@ function unfinishedRestore(context: Context): RestorePlan | undefined {
     machine !== undefined &&
     [
       clusterOn(context, machine),
-      context.described.get(machine.host)!.restored?.clusterId,
+      context.described.get(machine.name)!.restored?.clusterId,
     ].includes(restore.clusterId);
   const hasMetadata = !hasStarted(context, restore) || hasEnsemble(context, (it) => it.hasData);
   return hasMetadata && holdersOf(context, restore).every(hasData) ? restore : undefined;
@@ -160,22 +160,27 @@ function unfinishedRestore(context: Context): RestorePlan | undefined {
 
 /** Throws ToolError if the folder cannot run the restored cluster. */
 function requireFit(context: Context, { plan, tableBytes }: RestorePlan): void {
-  const nodes = context.folder.machinesWith("node");
+  const { nodes } = context.folder;
   const needed = plan.sets.reduce((sum, { replicationFactor }) => sum + replicationFactor, 0);
   if (nodes.length < needed)
     throw new ToolError(
       `the backup has ${counted(plan.sets.length, "replica set")} on ${needed} nodes, and the folder has ${nodes.length}`,
       {
-        hint: "Add machines with --add first. Or use dkv export and dkv import, which merge the sets.",
+        hint: "Add machines with --add first, or write a folder with init --sets. Or use dkv export and dkv import, which merge the sets.",
       },
     );
-  const bytes = Math.max(...tableBytes);
-  for (const { host, path, settings } of nodes) {
+  const largest = tableBytes.toSorted((a, b) => b - a);
+  for (const node of nodes) {
+    const { host, name, path, settings, whole } = node;
+    // Nodes whose directories have one parent are taken to share a disk.
+    const parentOf = (node: MachineFolder) => dirname(node.service("node")!.dataDirectory!);
+    const sharers = whole.nodes.filter((it) => parentOf(it) === parentOf(node));
+    const bytes = largest.slice(0, sharers.length).reduce((sum, each) => sum + each, 0);
     if ((settings.get("cluster-slot-hash") ?? "crc32") !== plan.slotHash)
       throw new ToolError(`${path}/dkv.conf: the backup needs cluster-slot-hash ${plan.slotHash}`, {
         hint: "Set that for all machines.",
       });
-    const described = context.described.get(host)!;
+    const described = context.described.get(name)!;
     requireMovable(host, described);
     if (described.freeBytes < bytes)
       throw new ToolError(
@@ -205,7 +210,7 @@ function requireCurrentRecord(context: Context, { plan, laterHistories }: Restor
 
 async function chooseRestore(context: Context): Promise<RestorePlan> {
   const { folder, flags, source, site, cluster } = context;
-  const nodes = folder.machinesWith("node");
+  const { nodes } = folder;
   const reader = nodes.find((each) => !changeOf(context, each).needsPackage) ?? nodes[0]!;
   const { histories = [], fetched } = folder.record;
   const isRecorded = source === undefined && flags.history === undefined && histories.length > 0;
@@ -281,7 +286,7 @@ function switchSteps(context: Context, restore: RestorePlan): Step[] {
   }
   const { steps, areNodesOff } = ensembleSteps(context);
   const enter = holders.map((machine) => ({
-    title: `${machine.host}: move the fetched data into its place`,
+    title: `${machine.name}: move the fetched data into its place`,
     run: () => rescueOf(context, machine).enterSet(),
   }));
   return [
@@ -303,7 +308,7 @@ function switchSteps(context: Context, restore: RestorePlan): Step[] {
 function notesOf(context: Context, restore: RestorePlan): string[] {
   const { folder, source } = context;
   const { plan, tableBytes } = restore;
-  const nodes = folder.machinesWith("node");
+  const { nodes } = folder;
   const used = nodes.filter(
     (each) =>
       stateOf(context, each, "node")!.hasData && clusterOn(context, each) !== restore.clusterId,
@@ -331,7 +336,7 @@ async function plan(given: ProcedureContext<ApplyFlags>): Promise<ProcedurePlan>
   requireNoOtherCluster(given);
   requireSameSecrets(given);
   const source = sourceOf(given);
-  const described = await describeAll(given, named.machinesWith("node"), "before");
+  const described = await describeAll(given, named.nodes, "before");
   const earlier = unfinishedRestore({ ...given, source, described });
   const restore = earlier ?? (await chooseRestore({ ...given, source, described }));
   const folder = withZookeeperPath(named, restore.clusterId);
@@ -346,7 +351,7 @@ async function plan(given: ProcedureContext<ApplyFlags>): Promise<ProcedurePlan>
     histories,
     fetched: undefined,
   });
-  const isChanged = ({ host }: MachineFolder) => described.get(host)?.member !== undefined;
+  const isChanged = ({ name }: MachineFolder) => described.get(name)?.member !== undefined;
   return {
     notes: [
       ...(earlier ? ["An earlier run has begun this restore."] : []),
@@ -360,7 +365,7 @@ async function plan(given: ProcedureContext<ApplyFlags>): Promise<ProcedurePlan>
     ],
     lastWords: [
       `${folder.path} has changed: save a new copy of it.`,
-      ...(folder.machines.some(isChanged)
+      ...(folder.nodes.some(isChanged)
         ? ["Delete the data that was moved aside when you no longer need it."]
         : []),
     ],

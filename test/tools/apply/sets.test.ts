@@ -1,0 +1,172 @@
+/** Several replica sets on the same machines, in the model. procedures.long.ts also disturbs their growth and their restarts. */
+import { afterAll, beforeAll, beforeEach, expect, test } from "bun:test";
+import * as fs from "node:fs";
+import { join } from "node:path";
+import { readFolder } from "../../../src/tools/apply/folder/folder-store.ts";
+import type { ApplyFlags } from "../../../src/tools/apply/procedure.ts";
+import { rotate, servingWithClients } from "../rotate/scenarios.ts";
+import { Bench, HOSTS, LATER_HOSTS, NEW, packageOf, removeBenches, WITH_SETS } from "./bench.ts";
+import { idOf, isCurrent, loadedBy, memberNodes } from "./model.ts";
+import { BACKUP, lose, loseName } from "./rescue-scenarios.ts";
+
+let serving: Bench;
+let bench: Bench;
+
+beforeAll(async () => {
+  serving = await Bench.serving(WITH_SETS, { sets: 2 });
+  const nodes = memberNodes(serving.world);
+  for (const { service } of nodes) service.data!.frame = 100;
+  serving.world.backups[BACKUP] = [
+    { history: nodes[0]!.service.data!.history, from: 1, until: 90, sets: 2 },
+  ];
+});
+beforeEach(() => {
+  bench = serving.copy();
+});
+afterAll(removeBenches);
+
+async function apply(flags: Partial<ApplyFlags> = {}, exitCode = 0): Promise<string> {
+  const outcome = await bench.apply({ package: packageOf(WITH_SETS), ...flags });
+  expect([outcome.exitCode, bench.world.violations], outcome.text).toEqual([exitCode, []]);
+  return outcome.text;
+}
+
+async function expectNodes(hosts: readonly string[], frame: number): Promise<void> {
+  const found = memberNodes(bench.world).map((it) => [
+    idOf(it),
+    isCurrent(it),
+    it.service.data!.frame,
+  ]);
+  expect(found.sort()).toEqual(
+    hosts.flatMap((host) => [host, `${host}/2`]).map((id) => [id, true, frame]),
+  );
+  expect(await apply()).toContain("Nothing to do");
+}
+
+const loaded = (directive: string) =>
+  memberNodes(bench.world).map((node) => loadedBy(node).settings.get(directive));
+
+test("an upgrade and --restart dkv go by machine, the primary's last", async () => {
+  const order = ["db2", "db3", "db1"].flatMap((host) => [`${host} dkv@1`, `${host} dkv@2`]);
+  for (const flags of [{ package: packageOf("0.14.1") }, { restart: ["dkv"] }]) {
+    bench = serving.copy();
+    expect((await apply(flags)).match(/\] wait until the cluster can do/g)).toHaveLength(3);
+    expect([bench.world.stops, bench.world.outages]).toEqual([order, []]);
+  }
+});
+
+test("a change in a node's own file restarts only that node", async () => {
+  bench.edit("db2/node-2.conf", (text) => `${text}maxclients 99\n`);
+  await apply();
+  expect(bench.world.stops).toEqual(["db2 dkv@2"]);
+});
+
+test("--sets divides a given maxmemory once, and refuses to leave too little", async () => {
+  bench.set("maxmemory", "600mb");
+  expect(await apply({ sets: 8 }, 2)).toContain("only 150mb");
+  expect(await apply({ sets: 3 })).toContain("dkv@3: /var/lib/dkv/data-3, ports 6381, 16381, 8082");
+  expect(await apply({ sets: 3 })).toContain("Nothing to do");
+  expect(loaded("maxmemory")).toEqual(Array(9).fill("400mb"));
+  expect(await apply({ sets: 2 }, 2)).toContain("removes none");
+});
+
+test("a plain cluster is told to change its mode, and then keeps its first unit", async () => {
+  bench = await Bench.serving();
+  bench.set("logfile", "/var/lib/dkv/dkv.log");
+  const { files } = readFolder(bench.path);
+  expect(await apply({ sets: 2 }, 2)).toContain(`dkv cluster mode --folder ${bench.path} sharded`);
+  expect(readFolder(bench.path).files).toEqual(files);
+  bench.world.mode = "sharded";
+  await apply({ sets: 2 });
+  expect(Object.keys(bench.world.machines["db1"]!.services)).toEqual([
+    "dkv-zookeeper",
+    "dkv",
+    "dkv@2",
+  ]);
+  expect([loaded("logfile")[1], loaded("sentinel-port")[1]]).toEqual([
+    "/var/lib/dkv/dkv-2.log",
+    "0",
+  ]);
+});
+
+test.each([
+  ["dkv.conf", "logfile /var/lib/dkv/log", "node-2.conf needs its own logfile"],
+  ["node-2.conf", "port 6379", "needs its own port"],
+  ["node-2.conf", "dir /var/lib/dkv/other", "`dir` of dkv@2 is /var/lib/dkv/data-2"],
+  ["node-2.conf", "requirepass other", "belongs in dkv.conf"],
+  ["node-2.conf", "maxclients many", "node-2.conf:"],
+])("%s is refused with the line %s", async (file, line, message) => {
+  bench.edit(`db1/${file}`, (text) => `${text}${line}\n`);
+  expect(await apply({}, 2)).toContain(message);
+});
+
+test.each([1, 2])("a folder that has lost node %d is refused", async (number) => {
+  fs.rmSync(join(bench.path, `db3/node-${number}.conf`));
+  expect(await apply({}, 2)).toContain(`db3 has the node dkv@${number}`);
+});
+
+test("an older package is refused for several sets, and for redis-compatibility 8", async () => {
+  expect(await apply({ package: packageOf(NEW) }, 2)).toContain("cannot run several replica sets");
+  bench = Bench.afterInit();
+  bench.set("redis-compatibility", "8");
+  expect(await apply({ package: packageOf(NEW) }, 2)).toContain("Set 7.4");
+});
+
+test("--add gives new machines as many nodes", async () => {
+  await apply({ add: LATER_HOSTS });
+  await expectNodes([...HOSTS, ...LATER_HOSTS], 100);
+});
+
+test("--replace forgets each node of the former name", async () => {
+  await apply({ replace: [loseName(bench, "db2", "db4")] });
+  await expectNodes(["db1", "db3", "db4"], 100);
+});
+
+test("--from keeps each set of the survivor, and refuses if it lacks one", async () => {
+  lose(bench, "db1", "db3");
+  const lacking = bench.copy();
+  expect((await apply({ from: ["db2"] })).match(/LOSS: replica set/g)).toHaveLength(2);
+  await expectNodes(HOSTS, 100);
+  bench = lacking;
+  bench.world.machines["db2"]!.services["dkv@2"]!.data = undefined;
+  expect(await apply({ from: ["db2"] }, 2)).toContain("has the data of replica set set 2");
+});
+
+test("--from takes each set from the machine that has it", async () => {
+  lose(bench, "db3");
+  for (const [host, unit] of [
+    ["db1", "dkv@1"],
+    ["db2", "dkv@2"],
+  ] as const)
+    Object.assign(bench.world.machines[host]!.services[unit]!, {
+      data: undefined,
+      activity: "stopped",
+    });
+  expect(await apply({ from: ["db1", "db2"] })).toContain(
+    "db3, db1 (dkv@1) and db2 (dkv@2) will join",
+  );
+  await expectNodes(HOSTS, 100);
+});
+
+test("--restore fetches the sets on different machines, and keeps each node's former data", async () => {
+  expect(await apply({ restore: true })).toContain("db2 (dkv@2): move the fetched data");
+  await expectNodes(HOSTS, 90);
+  expect(memberNodes(bench.world).map(({ service }) => service.aside.length)).toEqual(
+    Array(6).fill(1),
+  );
+});
+
+test("--source fills a staging cluster of several sets", async () => {
+  bench = Bench.afterInit({ sets: 2, backupTo: "/var/backups/dkv/staging" });
+  bench.world.backups = serving.world.backups;
+  await apply({ restore: true, source: BACKUP });
+  await expectNodes(HOSTS, 90);
+});
+
+test("a rotation reaches each node without a restart", async () => {
+  bench = await servingWithClients({ sets: 2, gateways: ["app1"] }, WITH_SETS);
+  const [former] = loaded("cluster-secret");
+  await rotate(bench, "secret");
+  expect(loaded("cluster-secret")).not.toContain(former);
+  expect([bench.world.stops, bench.world.outages]).toEqual([[], []]);
+});
