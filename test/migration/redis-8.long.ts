@@ -176,9 +176,16 @@ test.each(WAYS)(
   },
 );
 
-test("REPLICAOF keeps the indexes and the release of its master through a restart", async () => {
+test("REPLICAOF keeps the indexes, sketches and release of its master through a restart", async () => {
   const copy = copyOf(indexed(), CART);
-  const first = commandsOf(...INDEXING, "SET step 1");
+  const first = commandsOf(
+    ...INDEXING,
+    "CF.ADD cf a",
+    "CMS.INITBYDIM cms 9 2",
+    "TOPK.RESERVE top 2",
+    "TDIGEST.CREATE td",
+    "SET step 1",
+  );
   const id = "a".repeat(40);
   const answerTo = (request: string) => {
     if (!request.includes("PSYNC")) return "+OK\r\n".repeat(request.match(/^\*/gm)!.length);
@@ -187,6 +194,12 @@ test("REPLICAOF keeps the indexes and the release of its master through a restar
     const offset = request.trim().split("\r\n").at(-1);
     return joined([
       Buffer.from("+CONTINUE\r\n"),
+      commandsOf(
+        "CMS.INCRBY cms a 2",
+        "CMS.MERGE cms 2 cms cms",
+        "TOPK.ADD top a",
+        "TDIGEST.ADD td 7",
+      ),
       commandsOf("JSON.DEL cart $.tea", `MSET step 2 offset ${offset}`),
     ]);
   };
@@ -206,6 +219,9 @@ test("REPLICAOF keeps the indexes and the release of its master through a restar
     await dkv.restart();
     await reach("2");
     expect(await ask(dkv, ...QUERIES)).toEqual(FOUND);
+    expect(
+      await ask(dkv, "CF.COUNT cf a", "CMS.QUERY cms a", "TOPK.LIST top", "TDIGEST.MAX td"),
+    ).toEqual([1, [4], ["a"], "7"]);
     expect(await ask(dkv, "EXISTS cart", "GET offset")).toEqual([0, `${first.length + 1}`]);
   } finally {
     await dkv.dispose();

@@ -80,6 +80,13 @@ const ERROR_RATE: EditField = {
   kind: "plain",
   initial: "0.01",
 };
+const PLACES: EditField = { name: "places", label: "Places", kind: "plain", initial: "10" };
+const COMPRESSION: EditField = {
+  name: "compression",
+  label: "Compression",
+  kind: "plain",
+  initial: "100",
+};
 const RETENTION: EditField = {
   name: "retention",
   label: "Retention",
@@ -113,9 +120,9 @@ const ELEMENT_FIELDS: Readonly<Record<DataType, readonly EditField[]>> = {
   [JSON_TYPE]: [JSON_VALUE],
   [BLOOM_TYPE]: [CAPACITY, ERROR_RATE],
   [CUCKOO_TYPE]: [CAPACITY],
-  [COUNT_MIN_TYPE]: [{ ...ERROR_RATE, initial: "0.001" }],
-  [TOP_K_TYPE]: [{ ...CAPACITY, label: "Places", initial: "10" }],
-  [DIGEST_TYPE]: [{ ...CAPACITY, label: "Compression", initial: "100" }],
+  [COUNT_MIN_TYPE]: [ERROR_RATE],
+  [TOP_K_TYPE]: [PLACES],
+  [DIGEST_TYPE]: [COMPRESSION],
   [SERIES_TYPE]: [RETENTION],
   [VECTOR_SET_TYPE]: VECTOR_FIELDS,
 };
@@ -130,12 +137,14 @@ const elementOf = ({
   element,
   vector,
   capacity,
+  places,
+  compression,
   errorRate,
   retention = "",
 }: EditValues) => ({
   name: field ?? member ?? element,
   value: value ?? json ?? vector,
-  capacity: capacity?.trim(),
+  capacity: (capacity ?? places ?? compression)?.trim(),
   errorRate: errorRate?.trim(),
   retentionMs: ttlMsOf(retention),
   score: score?.trim(),
@@ -180,6 +189,8 @@ export function newKeyForm(database: BrowsedDatabase, onDone: (key: string) => v
     JSON_VALUE,
     CAPACITY,
     ERROR_RATE,
+    PLACES,
+    COMPRESSION,
     RETENTION,
     ...VECTOR_FIELDS,
   ].map((field) => ({
