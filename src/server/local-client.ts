@@ -26,6 +26,7 @@ export interface LocalClientParts {
   /** Address and port of the HTTP client. */
   readonly remoteAddress: string;
   readonly remotePort: number;
+  readonly onInput: (() => void) | undefined;
   /** Called once, when the client is closed. */
   onClose(): void;
 }
@@ -108,9 +109,11 @@ class LocalSocket implements StreamSocket {
 export class LocalClient {
   readonly #socket: LocalSocket;
   readonly #session: Session;
+  readonly #onInput: (() => void) | undefined;
   readonly #onClose: () => void;
 
   constructor(parts: LocalClientParts) {
+    this.#onInput = parts.onInput;
     this.#onClose = parts.onClose;
     this.#socket = new LocalSocket(parts, () => this.close());
     this.#session = new Session(parts.id, this.#socket, parts.host, parts.user);
@@ -131,6 +134,7 @@ export class LocalClient {
   async send(bytes: Buffer): Promise<boolean> {
     await this.#socket.resumed();
     if (this.#socket.isEnded || this.#session.isClosing) return false;
+    this.#onInput?.();
     this.#session.onData(bytes);
     await this.#socket.resumed();
     return !this.#socket.isEnded;

@@ -93,7 +93,7 @@ export interface ServerOptions {
   readonly dumpWriter?: DumpWriter<ServerContext>;
   /** Replaces Bun.listen in simulations. */
   readonly listen?: typeof Bun.listen;
-  /** Called for each chunk from a client. */
+  /** Called for each chunk from a client, and for each unit that is forwarded for one. */
   onInput?(): void;
   onShutdown(): void;
   onFatal(error: Error): void;
@@ -471,6 +471,7 @@ export class Server {
       kept: this.#keptReplies,
       outcomes: this.#outcomes,
       nextId: () => this.#nextId++,
+      onInput: this.#options.onInput,
     });
   }
 
@@ -487,6 +488,7 @@ export class Server {
       user,
       remoteAddress,
       remotePort,
+      onInput: this.#options.onInput,
       onClose,
     });
   }

@@ -396,6 +396,7 @@ export class StaticCluster {
   readonly writeQuorums: number[] = [];
   /** Whether later pictures show each epoch as begun by a handover. */
   showsHandovers = false;
+  onInput: ((nodeId: string) => void) | undefined = undefined;
 
   /** The set that a slot belongs to. */
   ownerOfSlot(slot: number): number {
@@ -529,6 +530,7 @@ export class StaticCluster {
       host: new SystemHost(),
       processMemory: new SystemProcessMemory(),
       runId: id,
+      onInput: () => this.onInput?.(id),
       cluster: {
         id,
         topology,

@@ -61,6 +61,7 @@ export interface PeerLinkParts extends ReceiptParts {
   readonly host: SessionHost;
   readonly server: ServerContext;
   readonly outcomes: OutcomeSearch;
+  readonly onInput: (() => void) | undefined;
   nextId(): number;
 }
 
@@ -156,6 +157,7 @@ export class PeerLink {
     const routing = peer.session.routing!;
     routing.peerWait = isTicket(unit.client) ? this.#waitOf(unit.client, peer.session) : undefined;
     routing.isNodeAsking = unit.client === NO_CLIENT;
+    if (!routing.isNodeAsking) this.#parts.onInput?.();
     peer.add(unit, nowMs);
     return true;
   }
