@@ -15,6 +15,7 @@ const STEP_MS = 25;
 const REAL_STEP_MS = STEP_MS * 1.01;
 const REST_STEPS = 4;
 export const REST_MS = REST_STEPS * STEP_MS;
+export const REAL_REST_MS = REST_STEPS * REAL_STEP_MS;
 const ALIGNMENTS = [REST_STEPS, 2, 1];
 /** Longer timers are too rare to matter. */
 const INTERVAL_MS_MAX = 5000;

@@ -6,8 +6,8 @@
  * The time after wake() is short, so that a client which polls does not keep the timers running (`npm run bench -- console`).
  */
 import type { Clock, Timer } from "../clock.ts";
+import { REAL_REST_MS, REST_MS } from "../shared-ticks.ts";
 
-const LOOK_MS = 100;
 const LOOKS_AFTER_WAKE = 2;
 const LOOKS_AFTER_SIGN = 10;
 
@@ -28,7 +28,7 @@ export class RestingTimers {
   /** `hasWorked` tells whether there is a sign of work since its last call. */
   constructor(clock: Clock, hasWorked: () => boolean) {
     this.#clock = clock;
-    this.#slowTimer = clock.every(LOOK_MS, () =>
+    this.#slowTimer = clock.every(REST_MS, () =>
       hasWorked() ? this.#workFor(LOOKS_AFTER_SIGN) : this.#onQuiet(),
     );
   }
@@ -81,7 +81,7 @@ export class RestingTimers {
     for (const entry of this.#entries) {
       entry.timer?.cancel();
       entry.timer = undefined;
-      this.#run(entry, LOOK_MS);
+      this.#run(entry, REAL_REST_MS);
     }
   }
 }

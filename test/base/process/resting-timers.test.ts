@@ -1,5 +1,6 @@
 import { expect, test } from "bun:test";
 import { RestingTimers } from "../../../src/base/process/resting-timers.ts";
+import { canShareTicks, SharedTicks } from "../../../src/base/shared-ticks.ts";
 import { SimulatedClock } from "../../support/simulated-clock.ts";
 
 test("RestingTimers slow down at rest, and are fast again after wake() or a sign of work", () => {
@@ -45,5 +46,16 @@ test("RestingTimers tell an action its delay, of which a rest is no part", () =>
   timers.wake();
   clock.advance(10);
   clock.advance(30);
-  expect(delays).toEqual([400, 20]);
+  expect(delays).toEqual([399, 20]);
+});
+
+test("RestingTimers on shared ticks tell no delay at rest", () => {
+  const clock = new SimulatedClock(0);
+  const ticks = new SharedTicks(clock);
+  const every = (ms, action) => (canShareTicks(ms) ? ticks : clock).every(ms, action);
+  const timers = new RestingTimers({ every, monotonicMs: () => clock.monotonicMs() }, () => false);
+  const delays = [];
+  timers.every(10, (lateMs) => delays.push(lateMs));
+  for (let ms = 0; ms < 3000; ms++) clock.advance(1);
+  expect(delays.slice(-5)).toEqual([0, 0, 0, 0, 0]);
 });
