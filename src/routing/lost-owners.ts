@@ -23,6 +23,8 @@ export const isSameOwner = (a: TopologySet | undefined, b: TopologySet | undefin
 /** The owners that were lost while they had one request. */
 export class LostOwners {
   #first: TopologySet | undefined = undefined;
+  /** The owner that has last refused the request. */
+  #refuser: TopologySet | undefined = undefined;
   #wasLostHere = false;
 
   /** Notes that this node has lost its role while it ran the request. */
@@ -32,6 +34,7 @@ export class LostOwners {
 
   /** Notes that `set` has not answered. Returns true if another owner has not answered before. */
   add(set: TopologySet): boolean {
+    if (set.wasHandedOver && this.#first === this.#refuser) this.#first = set;
     this.#first ??= set;
     return this.#wasLostHere || !isSameOwner(this.#first, set);
   }
@@ -40,6 +43,7 @@ export class LostOwners {
   addRefusal(set: TopologySet): boolean {
     if (set.wasHandedOver) this.#wasLostHere = false;
     if (set.wasHandedOver || this.#first?.id !== set.id) this.#first = set;
+    this.#refuser = set;
     return this.add(set);
   }
 }

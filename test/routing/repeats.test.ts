@@ -1,6 +1,8 @@
 /** Forwarded units that are sent again, and those that may not run any more. */
 import { afterAll, beforeAll, beforeEach, describe, expect, spyOn, test } from "bun:test";
+import type { TopologySet } from "../../src/cluster/topology.ts";
 import { COMMANDS } from "../../src/execution/table/command-table.ts";
+import { LostOwners } from "../../src/routing/lost-owners.ts";
 import { until } from "../support/dkv-cluster.ts";
 import { askText, askValue, encodeRequest, nextValue } from "../support/raw-connection.ts";
 import { SocketLinks } from "../support/socket-links.ts";
@@ -114,6 +116,14 @@ describe("over links in memory,", () => {
     fixture.cluster.showsHandovers = true;
     links.refusesAfterMs = 800;
     expect(await underLosses(2, "INCR KEY")).toEqual([":1\r\n", 0]);
+  });
+
+  test("a loss after a slow handover is the first one", () => {
+    const owner = (epoch) => ({ id: "set", epoch, wasHandedOver: true }) as TopologySet;
+    const lost = new LostOwners();
+    lost.addOwnNode();
+    expect(lost.addRefusal(owner(1))).toBe(false);
+    expect([2, 3].map((epoch) => lost.add(owner(epoch)))).toEqual([false, true]);
   });
 
   test("the client's own node counts as the first lost writer", async () => {
