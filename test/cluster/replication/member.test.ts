@@ -26,12 +26,12 @@ const LOG = {
   last: 4,
 };
 
-function start(nodeId: string, boot: Partial<Boot> = {}, isMute = false) {
+function start(nodeId: string, boot: Partial<Boot> = {}, isMute = false, times = {}) {
   const promise = { epoch: 2, leaseMs: 0 };
   const base = { nodeId, incarnation: 1, promise, ...LOG, commit: 1, firstRetained: 1 };
   let claims = 0;
   const newClaimId = () => `${nodeId}-${++claims}`;
-  const options = { ...DEFAULT_REPLICATION_OPTIONS, isMute: () => isMute };
+  const options = { ...DEFAULT_REPLICATION_OPTIONS, ...times, isMute: () => isMute };
   const member = new Member({ ...base, isComplete: true, ...boot }, options, newClaimId, 0);
   const step = (event: Event, nowMs = 0): Action[] => member.step(event, nowMs);
   const receive = (from: string, message: Message, nowMs = 0): Action[] =>
@@ -686,4 +686,13 @@ test("a writer is calm while all peers follow it, and sends its heartbeats befor
   a.step({ type: "appended", index: 6 }, 40);
   a.step({ type: "handover", successor: "b" }, 40);
   expect(a.member.isCalm(40)).toBe(false);
+});
+
+test("a member with a short timeout is never calm", () => {
+  const isCalm = (suspicionMs) => {
+    const node = start("c", { promise: { epoch: 2, leaseMs: 1000 } }, false, { suspicionMs });
+    node.receive("a", append({ commit: 4 }));
+    return node.member.isCalm(0);
+  };
+  expect([400, 500].map(isCalm)).toEqual([false, true]);
 });

@@ -86,6 +86,12 @@ test("a header that announces more than the bound is refused before its body is 
   expect(readMessageLengths(bytes)).toBeUndefined();
 });
 
+test.each([12, 16])("a length at offset %d with its highest bit set is refused", (offset) => {
+  const bytes = encodeMessage({ type: "seal", epoch: 1 });
+  bytes[offset + 3] = 0x80;
+  expect(readMessageLengths(bytes)).toBeUndefined();
+});
+
 test("fields that contradict each other are no message, though the checksum is right", () => {
   const wrong: Message[] = [
     { ...APPEND, last: 22 },

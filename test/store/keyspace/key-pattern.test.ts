@@ -77,3 +77,9 @@ test.each([
   await rig.flush();
   expect((await rig.pages(pattern, 1000)).length).toBeWithin(3, 12);
 });
+
+test("a page whose steps of matching end within a chain lists no key unmatched", async () => {
+  rig = await new TableStoreRig().open();
+  await rig.write(numbered(`{tag}${"a".repeat(2000)}`, 40), () => ONE);
+  expect((await rig.pages(`*${"a".repeat(200)}x`, 1000)).flat().length).toBe(0);
+});

@@ -119,3 +119,9 @@ test.each(["", "z"])("writers are spread over the machines of zone %p", (zone) =
   const { steps } = planOf({ layout, spareIds: [] }, false);
   expect(steps.map(textOf)).toEqual(["handover b1 for a0", "handover c5 for a3"]);
 });
+
+test("a set that drains keeps its writer", () => {
+  const cluster = clusterOf(["abc", "abc"]);
+  cluster.layout.sets[0]!.isDraining = true;
+  expect(planOf(cluster, false).steps.map(textOf)).toEqual(["handover b4 for a3"]);
+});
