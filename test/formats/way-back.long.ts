@@ -101,6 +101,7 @@ test("an upgrade can be taken back until it is finalized, and the old release th
   await found({ sets: 1, nodesPerSet: 3, writeQuorum: 2, flags }, ["old", "old", "old"]);
   const [first, second, last] = cluster.nodes as [ClusterProcess, ClusterProcess, ClusterProcess];
   await writeEverywhere();
+  const oldFormat = Math.max(...cluster.nodes.map(formatOf));
   await change([first, second], "new");
   const tooEarly = await tool("finalize", "--yes");
   expect([tooEarly.exitCode, tooEarly.stderr]).toEqual([
@@ -109,7 +110,7 @@ test("an upgrade can be taken back until it is finalized, and the old release th
   ]);
   await change([last], "new");
   await writeEverywhere();
-  expect((await status()).data).toMatchObject({ format: NEW_FORMAT - 1, isFinalized: false });
+  expect((await status()).data).toMatchObject({ format: oldFormat, isFinalized: false });
 
   await change(cluster.nodes, "old");
   await writeEverywhere();
