@@ -182,7 +182,8 @@ function vectorSets({ name, elements, several }: DataSize): DataSet | undefined 
     invariant: "VCARD <key>",
     rows: [
       ...rows("VCARD, VDIM, VINFO, VRANDMEMBER", "<key>"),
-      ...rows("VEMB, VGETATTR, VISMEMBER, VLINKS", "<key> <member>"),
+      ...rows("VEMB, VGETATTR, VISMEMBER", "<key> <member>"),
+      row("VLINKS <key> <member>", ANY_ITEMS),
       row(`VRANGE <key> - + ${several}`),
       row("VSIM <key> ELE <member>"),
       row("VSETATTR <key> <member> <n>"),

@@ -44,10 +44,11 @@ function vsetattr({ store, request, reply }: CommandContext): void {
   const set = store.vectorSet.open();
   const number = set.numberOf(bytesAt(request, 2));
   if (number !== undefined) {
-    const element = { ...set.element(number), attributes: bytesAt(request, 3) };
+    const old = set.element(number);
+    const element = { ...old, attributes: bytesAt(request, 3) };
     const excess = elementExcess(element);
     if (excess !== undefined) refuse(excess);
-    set.replace(number, element);
+    set.replace(number, element, old);
     set.save();
   }
   reply.boolean(number !== undefined);

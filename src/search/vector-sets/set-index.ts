@@ -164,7 +164,9 @@ export class SetIndexes {
   /** Returns the index of the open set. It is valid within this unit, or this step of a job. */
   ofOpenSet(): SetIndex {
     const { vectorSet: set, replica } = this.#store;
-    const { version, changes, shape } = set.root;
+    const { changes, shape, listedCount } = set.root;
+    // Sets without lists have nothing to keep, so they share an index.
+    const version = listedCount === 0 ? 0 : set.root.version;
     const indexes = this.#byVersion;
     let index = indexes.get(version);
     // The version of a unit that was taken back is given out again.
@@ -174,7 +176,7 @@ export class SetIndexes {
     index.slabs.noteUse();
     index.parts.beginStep();
     indexes.delete(version);
-    if (set.root.listedCount > 0) indexes.set(version, index);
+    indexes.set(version, index);
     for (const [oldest, unused] of indexes) {
       if (indexes.size <= INDEXES_MAX) break;
       unused.emptyCache();

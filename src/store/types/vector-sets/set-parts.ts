@@ -1,5 +1,5 @@
 /** The side parts and the chains of the open vector set (set-root.ts). */
-import { putWord, wordAt } from "../../../base/bytes/bytes.ts";
+import { bufferOf, putWord, wordAt } from "../../../base/bytes/bytes.ts";
 import { countWork } from "../../../base/progress.ts";
 import { CHUNK_BYTES } from "../../../base/record/record.ts";
 import { Refusal } from "../../../base/reply-errors.ts";
@@ -92,7 +92,7 @@ export class SetParts {
     for (let number = first; number !== 0; ) {
       if (pieces.length > this.#root.sideEnd) throw DAMAGED_SET;
       const part = this.#linked(number);
-      pieces.push(Buffer.from(part.subarray(LINK_BYTES)));
+      pieces.push(bufferOf(part, LINK_BYTES, part.length));
       number = wordAt(part, 0);
     }
     return pieces.length === 1 ? pieces[0]! : Buffer.concat(pieces);

@@ -163,8 +163,8 @@ export class VectorSet {
   }
 
   /** REQUIRES: the name stays. */
-  replace(number: number, element: VectorElement): void {
-    this.#release(number);
+  replace(number: number, element: VectorElement, old = this.element(number)): void {
+    this.#release(number, old);
     this.#write(number, element);
   }
 
@@ -193,8 +193,7 @@ export class VectorSet {
     this.parts.writeChain(FIRST_ELEMENT + number, encodeElement(element));
   }
 
-  #release(number: number): VectorElement {
-    const element = this.element(number);
+  #release(number: number, element = this.element(number)): VectorElement {
     this.#tally(element, -1);
     this.parts.cutChain(FIRST_ELEMENT + number);
     return element;
