@@ -92,6 +92,27 @@ function bloom({ name, elements, several }: DataSize): DataSet {
 const IN_COPY = { before: ["COPY <key> <result>"], after: ["DEL <result>"] };
 const SKETCH_BUDGET = { microsMax: 15 };
 
+/** The usual case: many additions to one sketch. The rows of the other sets meet a new copy in each pass. */
+function lastingSketches({ name }: DataSize): DataSet | undefined {
+  if (name !== "middle") return undefined;
+  const options = { ...SKETCH_BUDGET, variant: "to one key" };
+  return {
+    title: "one lasting sketch",
+    once: [
+      "CF.RESERVE cf 1000000 EXPANSION 4",
+      "CMS.INITBYDIM cms 2000 5",
+      "TOPK.RESERVE topk 10 2000 5 0.9",
+      "TDIGEST.CREATE digest",
+    ],
+    rows: [
+      row("CF.ADD cf <n>", options),
+      row("CMS.INCRBY cms <n> 1", options),
+      row("TOPK.ADD topk <n>", { ...options, ...ANY_ITEMS }),
+      row("TDIGEST.ADD digest <n>", options),
+    ],
+  };
+}
+
 function cuckoo({ elements, several }: DataSize): DataSet {
   const reserve = (key: string) => `CF.RESERVE ${key} ${elements * 100} BUCKETSIZE 4 EXPANSION 4`;
   return {
@@ -102,7 +123,7 @@ function cuckoo({ elements, several }: DataSize): DataSet {
       ...rows("CF.INFO, CF.DEBUG, CF.COMPACT", "<key>"),
       ...rows("CF.EXISTS, CF.COUNT", "<key> <member>", ANY_COUNT),
       row(`CF.MEXISTS <key> ${spaced(several, memberAt)}`),
-      ...rows("CF.ADD, CF.ADDNX", "<result> <n>", { ...IN_COPY, ...ANY_COUNT, ...SKETCH_BUDGET }),
+      ...rows("CF.ADD, CF.ADDNX", "<result> <n>", { ...IN_COPY, ...ANY_COUNT }),
       ...rows("CF.INSERT, CF.INSERTNX", "<result> ITEMS <n>", { ...IN_COPY, ...ANY_ITEMS }),
       row("CF.DEL <result> <member>", { ...IN_COPY, ...ANY_COUNT }),
       row(reserve("<new>"), CREATES),
@@ -124,7 +145,7 @@ function countMin({ elements }: DataSize): DataSet {
     rows: [
       row("CMS.INFO <key>"),
       row("CMS.QUERY <key> <member>", ANY_ITEMS),
-      row("CMS.INCRBY <result> <n> 1", { ...IN_COPY, ...ANY_ITEMS, ...SKETCH_BUDGET }),
+      row("CMS.INCRBY <result> <n> 1", { ...IN_COPY, ...ANY_ITEMS }),
       row("CMS.MERGE <result> 1 <result>", IN_COPY),
       row("CMS.INITBYDIM <new> 2000 5", CREATES),
       row("CMS.INITBYPROB <new> 0.001 0.01", CREATES),
@@ -133,7 +154,7 @@ function countMin({ elements }: DataSize): DataSet {
 }
 
 function topK({ elements }: DataSize): DataSet {
-  const adds = { ...IN_COPY, ...ANY_ITEMS, ...SKETCH_BUDGET };
+  const adds = { ...IN_COPY, ...ANY_ITEMS };
   return {
     title: `top 10 of ${elements}`,
     each: [
@@ -164,7 +185,7 @@ function digest({ elements }: DataSize): DataSet {
       ...rows("TDIGEST.QUANTILE, TDIGEST.CDF, TDIGEST.RANK, TDIGEST.REVRANK", "<key> 0.5"),
       ...rows("TDIGEST.BYRANK, TDIGEST.BYREVRANK", "<key> 3"),
       row("TDIGEST.TRIMMED_MEAN <key> 0.1 0.9"),
-      row("TDIGEST.ADD <result> <n>", { ...IN_COPY, ...SKETCH_BUDGET }),
+      row("TDIGEST.ADD <result> <n>", { ...IN_COPY }),
       row("TDIGEST.RESET <result>", IN_COPY),
       row("TDIGEST.MERGE <new> 2 <key> <key>", CREATES),
       row("TDIGEST.CREATE <new>", CREATES),
@@ -269,6 +290,7 @@ export const MODULE_SETS: DataSets = {
   json,
   bloom,
   cuckoo,
+  "lasting-sketches": lastingSketches,
   "count-min": countMin,
   "top-k": topK,
   "t-digest": digest,
