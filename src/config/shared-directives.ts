@@ -252,14 +252,3 @@ export const SHARED_DIRECTIVES: ReadonlySet<DirectiveName> = new Set(
 export const GATEWAY_DIRECTIVES: readonly DirectiveName[] = [...SHARED_DIRECTIVES].filter(
   (name) => !DIRECTIVES[name].isSecret,
 );
-
-const VALUES_SINCE_0140 = new Map([
-  ["redis-compatibility", /^8$/],
-  ["maxmemory-policy", /-lrm$/i],
-  ["notify-keyspace-events", /[ocaSTIV]/],
-]);
-
-/** Returns true if dkv 0.13 shares the directive, but refuses this value. */
-export function isValueSince0140(name: string, value: string): boolean {
-  return VALUES_SINCE_0140.get(name.toLowerCase())?.test(value) === true;
-}

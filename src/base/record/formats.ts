@@ -133,6 +133,17 @@ export function knowsReceipts(version: string): boolean {
 
 const VECTOR_RULE =
   /(?<= "?)[+-]v(add|card|dim|emb|[gs]etattr|info|ismember|links|randmember|range|rem|sim)\|[^ )]*/;
+const VALUES_SINCE_0140 = new Map([
+  ["redis-compatibility", /^8$/],
+  ["maxmemory-policy", /-lrm$/i],
+  ["notify-keyspace-events", /[ocaSTIV]/],
+]);
+
+/** Returns true if dkv 0.13 shares the directive, but refuses this value. */
+export function isValueSince0140(name: string, value: string): boolean {
+  return VALUES_SINCE_0140.get(name.toLowerCase())?.test(value) === true;
+}
+
 const RULE_SINCE_0140 =
   /(?<= "?)[+-]((cf|cms|tdigest|topk)\.\w+|v(add|card|dim|emb|[gs]etattr|info|ismember|links|randmember|range|rem|sim))\|[^ )]*/;
 const RULE_SINCE_0130 = /(?<= "?)[+-]finalize(\|[^ )]*|(?=[ )]|$))/;

@@ -1,10 +1,9 @@
 /** CONFIG (https://redis.io/docs/latest/commands/?group=server). The directives and their rules are in src/config. */
 
 import { toBytes } from "../../base/bytes/byte-text.ts";
-import { REDIS8_FORMAT } from "../../base/record/formats.ts";
+import { isValueSince0140, REDIS8_FORMAT } from "../../base/record/formats.ts";
 import { CommandError } from "../../base/reply-errors.ts";
 import { nodesBelow } from "../../cluster/format-gate.ts";
-import { isValueSince0140 } from "../../config/shared-directives.ts";
 import { rewriteConfiguration } from "../../execution/access/configured-users.ts";
 import { namesFit, SYNTAX_ERROR } from "../../execution/arguments.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
