@@ -25,7 +25,7 @@ const PEER_RATIOS_MAX = { primaryPercent: 1.5, writeP50Ms: 1.3, writeP99Ms: 2.5 
 const REST_RATIO_MAX = 0.5;
 
 const SIZES = {
-  full: { users: 20_000, warmSeconds: 25, rounds: 9, seconds: 2, restSeconds: 8 },
+  full: { users: 20_000, warmSeconds: 25, rounds: 9, seconds: 2, restSeconds: 10 },
   quick: { users: 20_000, warmSeconds: 10, rounds: 5, seconds: 1, restSeconds: 4 },
   smoke: { users: 100, warmSeconds: 0.05, rounds: 1, seconds: 0.2, restSeconds: 0.1 },
 };
@@ -97,6 +97,8 @@ async function measure(groups: readonly Group[], options: OrdinaryOptions): Prom
     }
   generator.close();
   progress.show("at rest", true);
+  // The compiler still works for a while.
+  await Bun.sleep(3 * restSeconds * 1000);
   for (let round = 0; round < 3; round++) {
     const meters = await Promise.all(groups.map(startMeter));
     await Bun.sleep(restSeconds * 1000);

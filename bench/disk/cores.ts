@@ -47,7 +47,7 @@ const KVROCKS_FLAGS =
 
 /** `values` and `requests` are for each tag. */
 const SIZES = {
-  full: { values: 1_000_000, requests: 40_000, rounds: 7, limit: "768mb" },
+  full: { values: 1_000_000, requests: 40_000, rounds: 5, limit: "768mb" },
   quick: { values: 1_000_000, requests: 30_000, rounds: 3, limit: "768mb" },
   smoke: { values: 500, requests: 100, rounds: 1, limit: "none" },
 };
@@ -69,14 +69,15 @@ const slotOfTag = (tag: string): number => slotOfName(tag, "crc32");
 const TAGS = ["{10}", "{20}"];
 
 async function startAll(workspace: Workspace, options: CoresOptions): Promise<Owners[]> {
-  const limited = (kind: ServerKind) =>
-    options.limit === "none"
-      ? kind
-      : limitedKind(kind, options.cgroup ?? ownGroup(), sizeBytes(options.limit));
+  const limited = (plain: ServerKind, flags: readonly string[]) => {
+    const kind: ServerKind = { ...plain, commandLine: (o) => [...plain.commandLine(o), ...flags] };
+    if (options.limit === "none") return kind;
+    return limitedKind(kind, options.cgroup ?? ownGroup(), sizeBytes(options.limit));
+  };
   const all: Owners[] = [];
   for (const [at, name] of ["one-set", "two-sets"].entries()) {
     const sets = at + 1;
-    const kind = limited({ ...targetKind(undefined), name });
+    const kind = limited({ ...targetKind(undefined), name }, ["--machine-nodes", `${sets}`]);
     const maxmemory = `${sizeBytes(options.maxmemory) / sets}`;
     const settings = { fsync: "everysec", maxmemory, kind } as const;
     const cluster = await SetsCluster.start(workspace, settings, { sets, copies: 1 });
@@ -84,11 +85,7 @@ async function startAll(workspace: Workspace, options: CoresOptions): Promise<Ow
     all.push(TAGS.map((tag) => cluster.processes.find((it) => it.port === ports[slotOfTag(tag)])!));
   }
   if (options.kvrocks === undefined) return all;
-  const plain = kvrocksKind(options.kvrocks);
-  const kind = limited({
-    ...plain,
-    commandLine: (o) => [...plain.commandLine(o), ...KVROCKS_FLAGS],
-  });
+  const kind = limited(kvrocksKind(options.kvrocks), KVROCKS_FLAGS);
   const kvrocks = await workspace.start(kind, { fsync: "everysec", maxmemory: options.maxmemory });
   return [...all, [kvrocks, kvrocks]];
 }
