@@ -7,6 +7,8 @@ import type { Coordinator } from "../coordination/coordinator.ts";
 import { reliefMarkPath } from "../coordination/paths.ts";
 
 const RETRY_MS = 500;
+/** An expired session takes the mark with it. Its node counts as unsteady for longer than this. */
+const RENEWAL_MS = 10_000;
 
 export class ReliefMark {
   readonly #coordinator: Coordinator;
@@ -48,9 +50,10 @@ export class ReliefMark {
     const { kind } = isWanted
       ? await this.#coordinator.create(this.#path, new Uint8Array(0), "ephemeral")
       : await this.#coordinator.remove(this.#path, 0);
-    const isDone = kind === "ok" || kind === "conflict";
-    if (this.#isStopped || (isDone && isWanted === (this.#expiry !== undefined))) return;
+    const isCurrent = isWanted === (this.#expiry !== undefined);
+    const isDone = isCurrent && (kind === "ok" || kind === "conflict");
+    if (this.#isStopped || (isDone && !isWanted)) return;
     this.#retry?.cancel();
-    this.#retry = this.#clock.after(RETRY_MS, () => void this.#announce());
+    this.#retry = this.#clock.after(isDone ? RENEWAL_MS : RETRY_MS, () => void this.#announce());
   }
 }
