@@ -78,8 +78,11 @@ function capped({ elements, keys }: DataSize): DataSet {
         before: [add, "XCLAIM <key> busy worker 0 <n> FORCE JUSTID"],
       }),
       row("XSETID <key> <n>"),
-      row("XCFGSET <key> IDMP-MAXSIZE 50"),
-      row("XIDMPRECORD <key> shop <n> <at>"),
+      row("XCFGSET <key> IDMP-MAXSIZE 50", {
+        before: ["XCFGSET <key> IDMP-MAXSIZE 60"],
+        requestsMax: keys,
+      }),
+      row("XIDMPRECORD <key> shop <n> <n>", { before: [add], after: [trim] }),
     ],
   };
 }
