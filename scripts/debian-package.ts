@@ -27,6 +27,12 @@ function packagedUnit(): string {
     .replace(/^ExecStart=.*main\.ts/m, "ExecStart=/usr/bin/dkv");
 }
 
+/** Beside dkv@1, a `systemctl restart dkv` would try for ever, and take the directory at that node's next restart. */
+function singleUnit(): string {
+  const enabled = "/etc/systemd/system/multi-user.target.wants/dkv@1.service";
+  return packagedUnit().replace(/^Wants=.*/m, `$&\nAssertPathExists=!${enabled}`);
+}
+
 /** Returns the template for several nodes on one machine. At a shutdown they stop first, since a handover needs ZooKeeper. */
 function templateUnit(): string {
   return packagedUnit()
@@ -55,7 +61,7 @@ function fillTree(tree: string, program: Buffer, architecture: string): void {
   add("usr/lib/dkv/zookeeper", 0o755, read("deploy/debian/zookeeper"));
   add("usr/share/doc/dkv/copyright", 0o644, read("LICENSE"));
   const units = "usr/lib/systemd/system";
-  add(`${units}/dkv.service`, 0o644, packagedUnit());
+  add(`${units}/dkv.service`, 0o644, singleUnit());
   add(`${units}/dkv@.service`, 0o644, templateUnit());
   for (const unit of ["dkv-zookeeper.service", "dkv-gateway.service"])
     add(`${units}/${unit}`, 0o644, read(`deploy/debian/${unit}`));

@@ -47,6 +47,9 @@ describe.skipIf(!HAS_DPKG)("the Debian package", () => {
     expect(fs.readFileSync(join(tree, "usr/lib/systemd/system/dkv@.service"), "utf8")).toMatch(
       /^After=.* dkv-zookeeper.service$.*dkv \/etc\/dkv\/node-%i.conf .*^RuntimeDirectory=dkv-%i$/ms,
     );
+    expect(await $`grep -r ^Assert`.cwd(join(tree, "usr/lib/systemd/system")).text()).toBe(
+      "dkv.service:AssertPathExists=!/etc/systemd/system/multi-user.target.wants/dkv@1.service\n",
+    );
     for (const script of ["postinst", "prerm", "postrm"])
       expect(Bun.spawnSync(["sh", "-n", join(tree, "DEBIAN", script)]).exitCode).toBe(0);
   });

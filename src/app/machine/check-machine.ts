@@ -9,6 +9,8 @@ import { join } from "node:path";
 import type { Clock } from "../../base/clock.ts";
 import { StartupError } from "../../base/errors.ts";
 import type { LocalSystem } from "../../base/process/local-system.ts";
+import { bytesText } from "../../base/text/figures.ts";
+import { LOADED_BYTES_MIN, memoryLimitBytes, thisMachine } from "../../config/memory-limit.ts";
 import { WEIGHTS } from "../../health/rule.ts";
 import { GATEWAY_FILE, PLACES, targetOf } from "../../tools/setup/machine-files.ts";
 import {
@@ -79,6 +81,7 @@ async function checkServices(
   const reports = [...checked, ...zookeeper];
   const all = [
     ...reports.flatMap(({ findings }) => findings),
+    ...checkMemory(checked.flatMap((each) => each.settings ?? [])),
     ...checkPorts(
       reports.flatMap(({ ports }) => ports ?? []),
       system,
@@ -91,6 +94,23 @@ async function checkServices(
   const host = settings.config.get("cluster-announce-ip");
   const directories = checked.flatMap((each) => each.settings?.fileOf("dir")?.path ?? []);
   return { findings, host, directories };
+}
+
+/** Each node would start, and the kernel would end some under load. */
+function checkMemory(nodes: readonly DkvSettings[]): MachineFinding[] {
+  const neededBytes = nodes.reduce(
+    (sum, { config }) => sum + Math.max(config.memoryBytes, LOADED_BYTES_MIN),
+    0,
+  );
+  const limitBytes = memoryLimitBytes(thisMachine());
+  if (nodes.length < 2 || neededBytes <= limitBytes) return [];
+  return [
+    machineFinding(
+      "settings-refused",
+      `${nodes[0]!.named("machine-nodes").place}: the ${nodes.length} nodes need ${bytesText(neededBytes)} of memory, and this machine has ${bytesText(limitBytes)}`,
+      "Choose fewer sets, or lower maxmemory, which counts for each node.",
+    ),
+  ];
 }
 
 async function checkServer(

@@ -143,6 +143,7 @@ export async function rollSteps(
     );
   const isDisruptive = ({ work, state }: ServiceChange) =>
     work === "restart" && state.activity === "running";
+  const restarts = changes.filter(isDisruptive);
 
   const unwritten = new Set(changes);
   const filesFor = (change: ServiceChange) =>
@@ -153,8 +154,8 @@ export async function rollSteps(
     const { machine, service, work } = change;
     if (work === "start" || work === "restart")
       return [...packageFor(change), ...filesFor(change), reviveStep(context, change)];
-    const reload = work === "reload" ? [startStep(context, machine, service, work)] : [];
-    return [...filesFor(change), ...reload];
+    if (work === "reload") return [...filesFor(change), startStep(context, machine, service, work)];
+    return restarts.some((it) => turnOf(it) === turnOf(change)) ? [] : filesFor(change);
   };
 
   const added = changes.filter((each) => isAddedNode(each, changes));
@@ -162,7 +163,6 @@ export async function rollSteps(
     ...machines.flatMap((each) => checkSteps(context, each)),
     ...changes.filter((each) => !isDisruptive(each) && !added.includes(each)).flatMap(gentleSteps),
   ];
-  const restarts = changes.filter(isDisruptive);
   const cluster = restarts.length > 0 ? await context.cluster.look() : undefined;
   const turns = inTurns(restarts, cluster!);
   const isChecked = context.flags.check !== false;

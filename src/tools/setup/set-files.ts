@@ -9,7 +9,7 @@ import type { MachineFolder } from "../apply/folder/cluster-folder.ts";
 import { withDirective } from "../apply/folder/settings-text.ts";
 import { ToolError } from "../tool-error.ts";
 import { framed, PLACES } from "./machine-files.ts";
-import { nodeFileOf } from "./machine-nodes.ts";
+import { isNodeFile, nodeFileOf } from "./machine-nodes.ts";
 
 /** Each node has a connection to ZooKeeper, which takes 60 from one address. */
 export const SETS_MAX = 32;
@@ -41,12 +41,27 @@ function numberedPath(path: string, number: number): string {
   return format({ dir, name: `${name}-${number}`, ext });
 }
 
-/** Returns the file of a node. Its ports and paths follow from those of the machine's first node. */
-export function nodeConf({ settings }: MachineFolder, number: number): string {
+function portsOf({ settings }: MachineFolder) {
   const config = Config.of(settings.lines);
-  const ports = OWN_PORTS.filter((name) => config.get(name) > 0).map(
-    (name) => `${name} ${config.get(name) + number - 1}\n`,
-  );
+  return OWN_PORTS.map((name) => ({ name, port: config.get(name) })).filter(({ port }) => port > 0);
+}
+
+/** Returns the lines with a node's ports, and adds those to `taken`. All have the same distance from the first node's. */
+function takePorts(machine: MachineFolder, number: number, taken: Set<number>): string[] {
+  const first = portsOf(machine);
+  let distance = number - 1;
+  while (first.some(({ port }) => taken.has(port + distance))) distance++;
+  for (const { port } of first) taken.add(port + distance);
+  return first.map(({ name, port }) => `${name} ${port + distance}\n`);
+}
+
+/** Returns the file of a node. Its paths follow from those of the machine's first node. */
+export function nodeConf(
+  { settings }: MachineFolder,
+  number: number,
+  ports: readonly string[] = [],
+): string {
+  const config = Config.of(settings.lines);
   const paths = OWN_PATHS.flatMap((name) => {
     const path = settings.get(name) ?? (name === "dir" ? PLACES.data : "");
     return path && `${name} ${quoteArgument(numberedPath(path, number))}\n`;
@@ -58,10 +73,12 @@ include dkv.conf
 ${own.join("")}`);
 }
 
-/** Returns the node's part of a `maxmemory` that the operator has given; undefined if it is automatic. Throws ToolError. */
-function memoryOf({ settings }: MachineFolder, share: number): string | undefined {
-  const bytes = Config.of(settings.lines).get("maxmemory") * share;
-  if (bytes === 0) return undefined;
+/** Returns a share of the nodes' mean `maxmemory`; undefined if one has the automatic value. Throws ToolError. */
+function memoryOf(nodes: readonly MachineFolder[], share: number): string | undefined {
+  const given = nodes.map(({ settings }) => Config.of(settings.lines).get("maxmemory"));
+  if (given.includes(0)) return undefined;
+  const bytes = (given.reduce((sum, each) => sum + each) / given.length) * share;
+  const { settings } = nodes[0]!;
   const text = `${Math.floor(bytes / MIB)}mb`;
   if (bytes >= LOADED_BYTES_MIN) return text;
   throw new ToolError(`${settings.lineOf("maxmemory")!.place}: each node would get only ${text}`, {
@@ -69,7 +86,7 @@ function memoryOf({ settings }: MachineFolder, share: number): string | undefine
   });
 }
 
-/** Returns the new and the changed files, by name. REQUIRES: the machine has fewer nodes. Throws ToolError. */
+/** Returns the new and the changed files, by name. It removes no node. Throws ToolError. */
 export function filesForSets(machine: MachineFolder, count: number): Map<string, string> {
   const { nodes, files } = machine;
   const texts = new Map<string, string>();
@@ -78,24 +95,28 @@ export function filesForSets(machine: MachineFolder, count: number): Map<string,
       file,
       withDirective(texts.get(file) ?? decodeText(files.get(file)!), directive, value),
     );
-  const set = ({ settings }: MachineFolder, directive: string, value: string) => {
-    const place = settings.lineOf(directive)?.place ?? "dkv.conf";
-    setIn(basename(place).replace(/:\d+$/, ""), directive, value);
-  };
+  const fileOf = ({ settings }: MachineFolder, directive: string) =>
+    basename(settings.lineOf(directive)?.place ?? "dkv.conf").replace(/:\d+$/, "");
+  const set = (node: MachineFolder, directive: string, value: string) =>
+    setIn(fileOf(node, directive), directive, value);
   const share = nodes.length / count;
   for (const node of nodes) {
     set(node, "machine-nodes", `${count}`);
     set(node, "cluster-mode", "sharded");
     set(node, "cluster-initial-sets", `${count}`);
     set(node, "cluster-auto-rebalance", "yes");
-    const memory = memoryOf(node, share);
-    if (memory !== undefined) set(node, "maxmemory", memory);
+    const part = memoryOf([node], share);
+    if (part !== undefined) set(node, "maxmemory", part);
   }
   if (machine.settings.get("cluster-spread-primaries") === undefined)
     set(machine, "cluster-spread-primaries", "yes");
+  const taken = new Set(nodes.flatMap(portsOf).map(({ port }) => port));
+  const hasOwnMemory = nodes.some((node) => isNodeFile(fileOf(node, "maxmemory")));
+  const memory = hasOwnMemory ? memoryOf(nodes, share) : undefined;
   for (let number = 2, present = nodes.length; present < count; number++) {
     if (files.has(nodeFileOf(number))) continue;
-    texts.set(nodeFileOf(number), nodeConf(machine, number));
+    texts.set(nodeFileOf(number), nodeConf(machine, number, takePorts(machine, number, taken)));
+    if (memory !== undefined) setIn(nodeFileOf(number), "maxmemory", memory);
     present++;
   }
   return texts;

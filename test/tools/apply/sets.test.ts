@@ -61,6 +61,38 @@ test("a change in a node's own file restarts only that node", async () => {
   expect(bench.world.stops).toEqual(["db2 dkv@2"]);
 });
 
+test("a node's own file is written only in its machine's turn", async () => {
+  for (const host of HOSTS) bench.edit(`${host}/node-2.conf`, (text) => `${text}maxclients 99\n`);
+  const order = (await apply({ dryRun: true })).match(/differs|restart/g);
+  expect(order).toEqual(HOSTS.flatMap(() => ["differs", "restart"]));
+});
+
+test("--sets corrects a count that no machine has got", async () => {
+  bench.set("maxmemory", "2400mb");
+  await apply();
+  const machine = bench.world.machines["db3"]!;
+  machine.canWriteBackup = false;
+  await apply({ sets: 12 }, 1);
+  machine.canWriteBackup = true;
+  await apply({ sets: 3 });
+  expect(loaded("maxmemory")).toEqual(Array(9).fill("1600mb"));
+  expect(loaded("machine-nodes")).toEqual(Array(9).fill("3"));
+});
+
+test("--sets keeps the sum of the memory that the nodes' own files give", async () => {
+  bench.set("maxmemory", "4gb");
+  bench.edit("db1/node-1.conf", (text) => `${text}maxmemory 600mb\n`);
+  bench.edit("db1/node-2.conf", (text) => `${text}maxmemory 1200mb\n`);
+  await apply({ sets: 3 });
+  const { nodes } = readFolder(bench.path).machine("db1")!;
+  expect(nodes.map((it) => it.settings.get("maxmemory"))).toEqual(["400mb", "800mb", "600mb"]);
+});
+
+test("--sets passes over ports that the machine's nodes have", async () => {
+  bench.edit("db1/node-2.conf", (text) => `${text}http-port 8082\n`);
+  expect(await apply({ sets: 4, dryRun: true })).toMatch(/6382, 16382, 8083\n.*6383, 16383, 8084/);
+});
+
 test("--sets divides a given maxmemory once, and refuses to leave too little", async () => {
   bench.set("maxmemory", "600mb");
   expect(await apply({ sets: 8 }, 2)).toContain("only 150mb");
@@ -94,10 +126,25 @@ test.each([
   ["node-2.conf", "port 6379", "needs its own port"],
   ["node-2.conf", "dir /var/lib/dkv/other", "`dir` of dkv@2 is /var/lib/dkv/data-2"],
   ["node-2.conf", "requirepass other", "belongs in dkv.conf"],
+  ["node-2.conf", "availability-zone other", "belongs in dkv.conf"],
+  ["dkv.conf", "machine-nodes 1", "set machine-nodes 2"],
   ["node-2.conf", "maxclients many", "node-2.conf:"],
 ])("%s is refused with the line %s", async (file, line, message) => {
   bench.edit(`db1/${file}`, (text) => `${text}${line}\n`);
   expect(await apply({}, 2)).toContain(message);
+});
+
+test.each([/include.*/, /.*/s])("a new node's file without %p is refused", async (lost) => {
+  bench = Bench.afterInit({ sets: 2 });
+  bench.edit("db2/node-2.conf", (text) => text.replace(lost, ""));
+  expect(await apply({}, 2)).toContain("node-2.conf lacks the line: include dkv.conf");
+});
+
+test("an earlier folder's own node-1.conf is no node", async () => {
+  bench = await Bench.serving();
+  fs.writeFileSync(join(bench.path, "db1/node-1.conf"), "maxclients 99\n");
+  await apply({ package: packageOf(NEW) });
+  expect(bench.world.stops).toEqual(["db1 dkv"]);
 });
 
 test.each([1, 2])("a folder that has lost node %d is refused", async (number) => {
@@ -161,6 +208,22 @@ test("--source fills a staging cluster of several sets", async () => {
   bench.world.backups = serving.world.backups;
   await apply({ restore: true, source: BACKUP });
   await expectNodes(HOSTS, 90);
+});
+
+test.each([
+  [11, "redis-7.4"],
+  [12, "redis-8.6"],
+])("--undo-flush exports data of format %d for %s", async (format, reader) => {
+  memberNodes(bench.world).at(-1)!.service.data!.format = format;
+  const words: string[] = [];
+  bench.programs = [
+    (_world, _machine, given) => {
+      words.push(...given);
+      return { status: 0, stdout: "", stderr: "" };
+    },
+  ];
+  expect((await bench.apply({ undoFlush: true })).exitCode).toBe(0);
+  expect(words).toContain(reader);
 });
 
 test("a rotation reaches each node without a restart", async () => {

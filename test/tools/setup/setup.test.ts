@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { clusterSettings } from "../../../src/app/node/cluster-settings.ts";
 import { LocalSystem } from "../../../src/base/process/local-system.ts";
 import { Config } from "../../../src/config/config.ts";
+import { memoryLimitBytes, thisMachine } from "../../../src/config/memory-limit.ts";
 import { isCutShort } from "../../../src/tools/setup/machine-files.ts";
 import { cluster, FolderMachine, ZOOKEEPER } from "./folder-machine.ts";
 
@@ -66,6 +67,13 @@ describe("cluster init --sets", () => {
 
   test.each(["0", "33", "1.5", "--tls"])("refuses %s", async (count) => {
     expect(await init(...HOSTS, "--sets", count)).toEqual(ending(2, "from 1 to 32"));
+  });
+
+  test("is not installed where the nodes together exceed the memory", async () => {
+    await init(...HOSTS, "--sets", "2");
+    const bytes = Math.floor(0.6 * memoryLimitBytes(thisMachine()));
+    fs.appendFileSync(ownFile("dkv.conf"), `maxmemory ${bytes}\n`);
+    expect(await install()).toEqual(ending(2, "the 2 nodes need"));
   });
 
   test("has each node checked, installed and bundled", async () => {

@@ -22,7 +22,7 @@ const SHARED = ["cluster-secret", "cluster-slot-hash"];
 const SHARED_BY_GATEWAYS = ["cluster-secret", "requirepass", "zookeeper-auth"];
 /** Procedures read and edit these once for a machine. */
 const OF_MACHINE =
-  /^(zookeeper|requirepass|cluster-(secret|slot-hash|machine|announce-ip)|backup-(to|key|s3))/;
+  /^(zookeeper|requirepass|availability-zone|cluster-(secret|slot-hash|machine|announce-ip)|backup-(to|key|s3))/;
 const hint = "No machine was changed. Correct that, and run this command again.";
 
 function refuse(problem: string): never {
@@ -42,6 +42,21 @@ function checkDirectives({ settings }: MachineFolder): void {
     if (!(error instanceof StartupError)) throw error;
     const layout = /^FATAL.*\nReading the configuration, at (.*)\n>>> (.*)\n/;
     refuse(error.message.replace(layout, "$1: $2: "));
+  }
+}
+
+/** With too low a count, nodes exceed the memory, and a set may get two copies here. Without one of its nodes, a set never forms. */
+function checkNodeCount({ path, files, nodes, services }: MachineFolder): void {
+  const unused = [...files.keys()].find(
+    (name) => isNodeFile(name) && services.every(({ settingsFile }) => settingsFile !== name),
+  );
+  for (const { settings } of nodes) {
+    const count = Number(settings.get("machine-nodes") ?? 1);
+    const place = settings.lineOf("machine-nodes")?.place ?? join(path, "dkv.conf");
+    if (count < nodes.length)
+      refuse(`${place}: the machine has more nodes, so set machine-nodes ${nodes.length}`);
+    if (count > nodes.length && unused !== undefined)
+      refuse(`${join(path, unused)} lacks the line: include dkv.conf`);
   }
 }
 
@@ -90,6 +105,7 @@ export async function checkMachineFolder(
   }
   for (const each of new Set([machine, ...machine.nodes])) checkDirectives(each);
   if (machine.nodes.length > 1) checkNodes(machine);
+  checkNodeCount(machine);
   const zooCfg = files.get("zoo.cfg");
   if (zooCfg === undefined) return;
   await site.checkZooCfg(join(path, "zoo.cfg"), zooCfg);

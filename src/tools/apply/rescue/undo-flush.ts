@@ -1,5 +1,6 @@
 /** `cluster apply --undo-flush`: one machine exports the backup's moment before the last flush, and imports it into the running cluster. */
 import { Option } from "commander";
+import { REDIS8_FORMAT } from "../../../base/record/formats.ts";
 import { toVariable } from "../../../config/sources.ts";
 import { PLACES } from "../../setup/machine-files.ts";
 import { EXIT_FAILED, ToolError } from "../../tool-error.ts";
@@ -51,6 +52,12 @@ function targetWords({ endpoint, settings }: MachineFolder): string[] {
   return ["-h", endpoint.host, "-p", `${endpoint.port}`, ...(endpoint.isTls ? tls : [])];
 }
 
+/** A file for Redis 7.4 lacks the producers of streams. Earlier versions have none, and write no later file. */
+function readerOf({ states }: ProcedureContext): string {
+  const all = [...states.values()].flatMap(({ services }) => [...services.values()]);
+  return all.some(({ format = 0 }) => format >= REDIS8_FORMAT) ? "redis-8.6" : "redis-7.4";
+}
+
 async function plan(context: ProcedureContext): Promise<ProcedurePlan> {
   const { folder, cluster, debian, site } = context;
   if (debian !== undefined)
@@ -76,7 +83,16 @@ async function plan(context: ProcedureContext): Promise<ProcedurePlan> {
     });
   const moment = ["--before-flush", "--history", history];
   const found = await rescue.planRestore({ options: moment, zone: site.system.timeZone() });
-  const exporting = [PROGRAM, "export", place, FILE, "--for", "redis-7.4", "--quiet", ...moment];
+  const exporting = [
+    PROGRAM,
+    "export",
+    place,
+    FILE,
+    "--for",
+    readerOf(context),
+    "--quiet",
+    ...moment,
+  ];
   const importing = [PROGRAM, "import", FILE, "--keep-existing", ...targetWords(machine)];
   return {
     notes: [
