@@ -9,6 +9,8 @@ import { forgetNode } from "../../../src/cluster/formation/forget-node.ts";
 import {
   firstSets,
   hasCrowdedSet,
+  lacksMachineOf,
+  newSet,
   nextSet,
   type PresentNode,
   setsToJoin,
@@ -177,6 +179,15 @@ describe("nodes that share machines on purpose", () => {
       "xyz",
       "xyz",
     ]);
+  });
+
+  test("count a learner's machine, and wait for the place of a restored set's data", () => {
+    const nodes = nodesAt(onMachines("xyy"));
+    const { nodeId } = nodes[2]!;
+    const set = newSet("set", [nodes[0]!], [], shapeOf(1));
+    expect(lacksMachineOf(nodeId, set, nodes)).toBe(true);
+    expect(lacksMachineOf(nodeId, { ...set, learners: [nodes[1]!] }, nodes)).toBe(false);
+    expect(lacksMachineOf(nodeId, { ...set, epoch: 1 }, nodes.slice(1))).toBe(false);
   });
 
   test("join no set that has their machine", () => {

@@ -3,10 +3,12 @@ import { afterAll, beforeAll, beforeEach, expect, test } from "bun:test";
 import * as fs from "node:fs";
 import { join } from "node:path";
 import { readFolder } from "../../../src/tools/apply/folder/folder-store.ts";
+import { MATCH_FOLDER } from "../../../src/tools/apply/match-folder.ts";
 import type { ApplyFlags } from "../../../src/tools/apply/procedure.ts";
-import { rotate, servingWithClients } from "../rotate/scenarios.ts";
+import { rotate, rotation, servingWithClients } from "../rotate/scenarios.ts";
 import { Bench, HOSTS, LATER_HOSTS, NEW, packageOf, removeBenches, WITH_SETS } from "./bench.ts";
 import { idOf, isCurrent, loadedBy, memberNodes } from "./model.ts";
+import { ModelSite } from "./model-site.ts";
 import { BACKUP, lose, loseName } from "./rescue-scenarios.ts";
 
 let serving: Bench;
@@ -162,6 +164,40 @@ test("an older package is refused for several sets, and for redis-compatibility 
 test("--add gives new machines as many nodes", async () => {
   await apply({ add: LATER_HOSTS });
   await expectNodes([...HOSTS, ...LATER_HOSTS], 100);
+});
+
+test("a machine's turn waits for the check, also if one of its nodes has ended since the plan", async () => {
+  bench.set("maxclients", "99", ["db2"]);
+  const site = new ModelSite(bench.world, []);
+  const cluster = site.openCluster();
+  const check = () => {
+    bench.world.machines["db2"]!.services["dkv@1"]!.activity = "stopped";
+    return Promise.resolve([{ text: "A set needs db2." }]);
+  };
+  site.openCluster = () => ({ ...cluster, check });
+  const { exitCode } = await bench.run(MATCH_FOLDER, {}, site);
+  expect([exitCode, bench.world.stops]).toEqual([1, []]);
+});
+
+test("--replace refuses a machine whose second node still serves", async () => {
+  bench.world.machines["db2"]!.services["dkv@1"]!.activity = "stopped";
+  expect(await apply({ replace: ["db2"] }, 2)).toContain("db2 still answers");
+});
+
+test("--restore needs room for all sets of a disk", async () => {
+  for (const { service } of memberNodes(bench.world)) service.data!.frame = 6e8;
+  bench.world.backups[BACKUP]![0]!.until = 6e8;
+  expect(await apply({ restore: true }, 2)).toContain("free, and the backup needs");
+});
+
+test("a rotation does not begin while a second node has another secret in force", async () => {
+  bench = await servingWithClients({ sets: 2 }, WITH_SETS);
+  const node = bench.world.machines["db2"]!.services["dkv@2"]!.loaded!;
+  node.files = {
+    ...node.files,
+    "node-2.conf": `${node.files["node-2.conf"]}cluster-secret other\n`,
+  };
+  expect((await bench.run(rotation("secret"), {})).text).toContain("db2 (dkv@2) has another");
 });
 
 test("--replace forgets each node of the former name", async () => {
