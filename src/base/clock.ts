@@ -53,9 +53,14 @@ export function sleep(clock: Clock, delayMs: number): Promise<void> {
 /** The runtime runs longer timers at once. */
 export const TIMER_MS_MAX = 2 ** 31 - 1;
 
+function startTimeout(delayMs: number, action: () => void): Timer {
+  const timer = setTimeout(action, delayMs);
+  return { cancel: () => clearTimeout(timer) };
+}
+
 export class SystemClock implements Clock {
   readonly scheduler: Scheduler = new Scheduler(this);
-  readonly #ticks = new SharedTicks(this);
+  readonly #ticks = new SharedTicks({ monotonicMs: () => performance.now(), after: startTimeout });
 
   wallMs(): number {
     return Date.now();
@@ -71,8 +76,7 @@ export class SystemClock implements Clock {
 
   after(delayMs: number, action: () => void): Timer {
     assert(delayMs <= TIMER_MS_MAX, "timer beyond 24 days");
-    const timer = setTimeout(action, delayMs);
-    return { cancel: () => clearTimeout(timer) };
+    return startTimeout(delayMs, action);
   }
 
   every(intervalMs: number, action: TickAction, mayRest?: () => boolean): Timer {

@@ -5,10 +5,10 @@ import { SimulatedClock } from "../../support/simulated-clock.ts";
 test("ReliefMark returns after an expired session, until its time is over", async () => {
   const clock = new SimulatedClock(0);
   let isThere = false;
-  const change = (isWanted) => async () => {
+  const change = (isWanted) => () => {
     const kind = isThere === isWanted ? "conflict" : "ok";
     isThere = isWanted;
-    return { kind };
+    return Promise.resolve({ kind });
   };
   const isThereAfter = async (seconds) => {
     for (let i = 0; i < seconds; i++) {
