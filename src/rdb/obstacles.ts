@@ -4,7 +4,7 @@
  */
 
 import type { OBSTACLE_KINDS } from "../base/obstacle-kinds.ts";
-import { SERIES_TYPE } from "../base/record/data-types.ts";
+import { isSketchType, SERIES_TYPE, VECTOR_SET_TYPE } from "../base/record/data-types.ts";
 import { CommandError } from "../base/reply-errors.ts";
 
 export type ObstacleKind = (typeof OBSTACLE_KINDS)[number];
@@ -30,8 +30,8 @@ export interface Obstacle {
   readonly database?: number | undefined;
   /** The type of the key, if the whole key is left out. */
   readonly type?: string | undefined;
-  /** True for a command on time series. */
-  readonly isOfSeries?: boolean | undefined;
+  /** The name of the command in lower case, if one is left out. */
+  readonly command?: string | undefined;
 }
 
 export interface ObstacleTally {
@@ -82,9 +82,21 @@ export class UnheldValue extends CommandError {
   }
 }
 
+/** `what` continues "a sketch", or another type. */
+export const unheldModuleValue = (type: string, what: string): UnheldValue =>
+  new UnheldValue({ kind: "modules", reason: `a ${type} ${what}` });
+
 /** `name` is in lower case. The excepted commands of the module write keys. */
 export const isIndexCommand = (name: string): boolean =>
   /^_?ft\.(?!sug|(?:safe)?add|del$)/.test(name);
+
+/** Returns true for a command of sketches, or a write of vector sets. `name` is in lower case. */
+export const isRedis8Command = (name: string): boolean =>
+  /^((cf|cms|tdigest|topk)\.|v(add|rem|setattr)$)/.test(name);
+
+/** Returns true for a sketch or a vector set, named as in an RdbValue or by TYPE. */
+export const isRedis8Type = (type: string | undefined): boolean =>
+  type === "sketch" || type === "vector set" || type === VECTOR_SET_TYPE || isSketchType(type);
 
 export class Obstacles {
   readonly #skipped: Set<ObstacleKind>;
@@ -129,10 +141,11 @@ export class Obstacles {
     if (!met.examples.includes(example)) met.examples.push(example);
   }
 
-  /** Skipping `modules` covers a time series, whatever keeps it out. */
-  #kindOf({ kind, type, isOfSeries }: Obstacle): ObstacleKind {
-    const isSeries = isOfSeries === true || type === "time series" || type === SERIES_TYPE;
-    return isSeries && !this.skips(kind) && this.skips("modules") ? "modules" : kind;
+  /** Skipping `modules` covers time series, sketches and vector sets, whatever keeps them out. */
+  #kindOf({ kind, type, command = "" }: Obstacle): ObstacleKind {
+    const isSeries = command.startsWith("ts.") || type === "time series" || type === SERIES_TYPE;
+    const isCovered = isSeries || isRedis8Type(type) || isRedis8Command(command);
+    return isCovered && !this.skips(kind) && this.skips("modules") ? "modules" : kind;
   }
 
   #countKey(type: string): void {

@@ -20,7 +20,7 @@ import { checksumBytes, crc64 } from "./crc64.ts";
 import { CUT, FileWindow } from "./file-window.ts";
 import { isForeign, passForeignValue, passKeyData, passModuleData } from "./foreign-values.ts";
 import type { ImportReport } from "./import-report.ts";
-import { type Obstacle, shownKey } from "./obstacles.ts";
+import { isRedis8Type, type Obstacle, shownKey, unheldModuleValue } from "./obstacles.ts";
 import {
   CHECKSUM_BYTES,
   FOOTER_BYTES,
@@ -40,7 +40,6 @@ import {
   type ValueForm,
 } from "./rdb-values.ts";
 import { indexObstacle, type RdbIndex, readIndexes } from "./search-indexes.ts";
-import { unheldSeries } from "./series/series-rules.ts";
 
 const MAGIC = /^(?:REDIS(\d{4})|VALKEY(\d{3}))$/;
 const MAGIC_BYTES = 9;
@@ -305,9 +304,10 @@ export class RdbFile {
     try {
       yield* elements;
     } catch (error) {
+      const { type } = this.#current!.form;
       // Its items can still be passed, and the checksum tells whether the file has changed.
-      if (error === BAD_FORMAT && this.#current!.form.type === "time series")
-        throw unheldSeries("that is malformed");
+      if (error === BAD_FORMAT && (type === "time series" || isRedis8Type(type)))
+        throw unheldModuleValue(type, "that is malformed");
       throw this.explain(error);
     }
     this.#current!.end = this.offset;

@@ -131,8 +131,6 @@ export function knowsReceipts(version: string): boolean {
   return compareVersions(version, "0.13.0") >= 0;
 }
 
-const VECTOR_RULE =
-  /(?<= "?)[+-]v(add|card|dim|emb|[gs]etattr|info|ismember|links|randmember|range|rem|sim)\|[^ )]*/;
 const VALUES_SINCE_0140 = new Map([
   ["redis-compatibility", /^8$/],
   ["maxmemory-policy", /-lrm$/i],
@@ -172,7 +170,6 @@ const RULES_SINCE = [
   ["0.12.0", RULE_SINCE_0120],
   ["0.13.0", RULE_SINCE_0130],
   ["0.14.0", RULE_SINCE_0140],
-  ["0.14.0", VECTOR_RULE],
 ] as const;
 
 function rulesUnknownTo(version: string, text: string): { since: string; rule: string }[] {

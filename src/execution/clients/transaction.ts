@@ -10,7 +10,8 @@ import { QueuedRequests } from "./queued-requests.ts";
 const BYTES_FREE = 64 * 1024;
 /** Memory of a queued command besides its request: its places in five arrays. */
 const COMMAND_BYTES = 48;
-const SERIES_ERROR = /^(ERR )?TSDB: /;
+/** The errors of time series and sketches. "Not found" is that of CF.DEL. */
+const MODULE_ERROR = /^(ERR )?(TSDB|CMS|TopK|T-Digest): |^Not found$/;
 
 /** The first commands of a transaction, while they are on the disk. */
 export interface SpilledCommands {
@@ -79,7 +80,7 @@ export class Transaction {
 
   /** Called after each command that EXEC has run. The error of a feed's command takes the whole transaction back. */
   note(micros: number, error: string | undefined, database: number): void {
-    if (error !== undefined && this.#isOfFeed && !(this.#isLenient && SERIES_ERROR.test(error)))
+    if (error !== undefined && this.#isOfFeed && !(this.#isLenient && MODULE_ERROR.test(error)))
       throw new Refusal(`FEEDERROR ${this.place} ${error}`);
     this.databases[this.micros.length] = database;
     this.micros.push(micros);

@@ -15,7 +15,7 @@ import { assert } from "../../base/assert.ts";
 import { sleep } from "../../base/clock.ts";
 import type { File } from "../../base/disk/file-system.ts";
 import { StoreFault } from "../../base/errors.ts";
-import { NAN_FORMAT, SERIES_FORMAT } from "../../base/record/formats.ts";
+import { NAN_FORMAT, REDIS8_FORMAT, SERIES_FORMAT } from "../../base/record/formats.ts";
 import { CommandError, OUT_OF_MEMORY, Refusal } from "../../base/reply-errors.ts";
 import { DATABASE_COUNT_MAX } from "../../base/slots/database.ts";
 import {
@@ -32,7 +32,13 @@ import type { ServerContext } from "../../execution/handler.ts";
 import { encodeVersions, type LibraryVersion } from "../../execution/scripts/function-libraries.ts";
 import { BeyondLimit } from "../../rdb/byte-reader.ts";
 import type { ImportReport } from "../../rdb/import-report.ts";
-import { type Obstacle, shownKey, UnheldValue } from "../../rdb/obstacles.ts";
+import {
+  isRedis8Type,
+  type Obstacle,
+  shownKey,
+  UnheldValue,
+  unheldModuleValue,
+} from "../../rdb/obstacles.ts";
 import { RdbFile, type RdbKey, StringBatch } from "../../rdb/rdb-file.ts";
 import type { RdbIndex } from "../../rdb/search-indexes.ts";
 import { unheldSeries } from "../../rdb/series/series-rules.ts";
@@ -283,7 +289,8 @@ class RdbLoad {
     const { database, key, expiresAtMs, type } = item;
     const { survey } = this.#plan;
     try {
-      if (type === "time series") this.#requireSeries();
+      if (type === "time series") this.#requireFormat(SERIES_FORMAT, type);
+      else if (isRedis8Type(type)) this.#requireFormat(REDIS8_FORMAT, type);
       if (database >= this.#databaseCount) this.#meetDatabase(database, key, type);
       else if (expiresAtMs !== 0 && this.#expiryOf(expiresAtMs) <= this.#expiredMs)
         this.#report.expiredKeys++;
@@ -306,10 +313,10 @@ class RdbLoad {
     return isOfNan ? unheldSeries(`while ${reasonOf(refusal)}`) : error;
   }
 
-  #requireSeries(): void {
+  #requireFormat(format: number, type: string): void {
     const { log } = this.#store;
-    const refusal = log.format < SERIES_FORMAT ? log.refusalOfFormat(SERIES_FORMAT) : undefined;
-    if (refusal instanceof Refusal) throw unheldSeries(`while ${reasonOf(refusal)}`);
+    const refusal = log.format < format ? log.refusalOfFormat(format) : undefined;
+    if (refusal instanceof Refusal) throw unheldModuleValue(type, `while ${reasonOf(refusal)}`);
   }
 
   /** Passes a large value that is left out, which next() would do within one turn. */

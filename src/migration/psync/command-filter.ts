@@ -7,6 +7,7 @@
 
 import {
   isIndexCommand,
+  isRedis8Command,
   type Obstacle,
   type ObstacleKind,
   type Obstacles,
@@ -29,7 +30,7 @@ const SHOWN_NAME_MAX = 40;
 /** Returns the kind of obstacle that an unknown command is. `name` is in lower case. */
 export const kindOfCommand = (name: string): ObstacleKind => {
   if (isIndexCommand(name)) return "indexes";
-  if (name.includes(".") || /^v(add|rem|setattr)$/.test(name)) return "modules";
+  if (name.includes(".") || isRedis8Command(name)) return "modules";
   return /^ar(del|insert|mset|ring|seek|set)/.test(name) ? "arrays" : "commands";
 };
 
@@ -93,7 +94,7 @@ export class CommandFilter {
       isOfSeries === undefined ? this.#unknown : this.#problemOf(batch, index, database);
     if (problem !== undefined) {
       const key = words.count > 1 && problem.kind !== "commands" ? words.word(1) : undefined;
-      this.#obstacles.meet({ ...problem, key, database, isOfSeries });
+      this.#obstacles.meet({ ...problem, key, database, command: words.lower(0) });
       return false;
     }
     if (isOfSeries) {

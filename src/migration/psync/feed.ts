@@ -6,7 +6,7 @@
  *
  *   the failure is                           the first batch is
  *   a lost connection, a passing refusal     sent again, after a pause
- *   a time series that may be skipped        sent again without it (series-skips.ts)
+ *   a module's data that may be skipped      sent again without it (module-skips.ts)
  *   an error, in one of several transactions cut before and after that transaction
  *   a lack of memory                         halved, even within a transaction
  *   an error otherwise                       the end of the feed: FeedStop
@@ -19,7 +19,7 @@ import { CommandBatch } from "./batch.ts";
 import { type ByteConnection, withoutArguments } from "./byte-connection.ts";
 import { FeedConnection, FeedRefusal } from "./feed-connection.ts";
 import { type FeedMark, formatMark, parseMark } from "./mark.ts";
-import { SeriesSkips } from "./series-skips.ts";
+import { ModuleSkips } from "./module-skips.ts";
 import { Wakeup } from "./wakeup.ts";
 
 export interface FeedOptions {
@@ -105,7 +105,7 @@ function markAfter(batch: CommandBatch, id: string): string {
 
 export class Feed {
   readonly #options: FeedOptions;
-  readonly #skips: SeriesSkips | undefined;
+  readonly #skips: ModuleSkips | undefined;
   readonly #units: Unit[] = [];
   readonly #opened = Promise.withResolvers<string>();
   readonly #queued = new Wakeup();
@@ -126,7 +126,7 @@ export class Feed {
   constructor(options: FeedOptions) {
     const { obstacles, warn } = options;
     this.#options = options;
-    this.#skips = obstacles?.skips("modules") ? new SeriesSkips(obstacles, warn) : undefined;
+    this.#skips = obstacles?.skips("modules") ? new ModuleSkips(obstacles, warn) : undefined;
     this.#opened.promise.catch(() => undefined);
   }
 
@@ -395,7 +395,7 @@ export class Feed {
   }
 
   /** Returns true if the first batch can be sent again, since the cause of the refusal is left out. */
-  #skipSeries(unit: Unit, message: string, index: number): boolean {
+  #skipModule(unit: Unit, message: string, index: number): boolean {
     if (index < 0) return false;
     const { count } = unit.batch;
     const named = index < count && !TOO_LARGE.test(message) ? index : undefined;
@@ -407,7 +407,7 @@ export class Feed {
   /** Cuts the first batch, so that all before the refused command is applied. Fails if there is nothing left to cut. */
   #narrow({ message, index }: FeedRefusal): void {
     const unit = this.#units[0];
-    if (unit === undefined || this.#skipSeries(unit, message, index)) return;
+    if (unit === undefined || this.#skipModule(unit, message, index)) return;
     const { batch } = unit;
     const offset = parseMark(unit.from)?.offset ?? 0;
     const isTooLarge = TOO_LARGE.test(message);

@@ -170,10 +170,10 @@ export class BatchDivider {
       const key = command.word(commands.places[0]!);
       if (this.#rules === undefined)
         throw stop(`key ${shownKey(key)} in database ${database}: ${reason}`, "");
-      this.#rules.obstacles.meet({ kind: "databases", reason, key, database, isOfSeries });
+      this.#rules.obstacles.meet({ kind: "databases", reason, key, database, command: known.name });
       return true;
     }
-    if (this.#isOversized(isOfSeries)) return true;
+    if (this.#isOversized(known.name)) return true;
     if (isOfSeries && !this.#admitsSeries(set, database)) return true;
     if (set === SEVERAL) this.#split(known, keyCount);
     else this.#pass(set);
@@ -194,7 +194,7 @@ export class BatchDivider {
   }
 
   /** Returns true if the command is to be left out. */
-  #isOversized(isOfSeries: boolean): boolean {
+  #isOversized(command: string): boolean {
     const { count, starts, ends } = this.#command;
     const rules = this.#rules;
     if (rules === undefined || ends[count - 1]! - starts[0]! <= rules.valueBytesMax) return false;
@@ -202,7 +202,7 @@ export class BatchDivider {
     if (long === undefined) return false;
     rules.obstacles.meet({
       kind: "oversized",
-      isOfSeries,
+      command,
       reason: `a write of ${long.length} bytes, where ${rules.valueBytesMax} are the most`,
       key: this.#command.word(this.#target.commands.places[0]!),
       database: this.#batch.databaseBefore(this.#index),

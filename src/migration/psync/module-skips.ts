@@ -1,48 +1,79 @@
 /**
- * While the kind `modules` is skipped, no time series stops a feed. series-obstacles.ts finds what a command itself shows; this file
- * leaves out and counts what only the target can tell:
+ * While the kind `modules` is skipped, no time series, sketch or vector set stops a feed. series-obstacles.ts finds what a command
+ * itself shows; this file leaves out and counts what only the target can tell:
  *
  *   the target                          left out
  *   answers an error within a batch     that command or sample (FEED OPEN … LENIENT)
  *   refuses a batch for one command     that command; the batch is sent again
- *   has a node without time series      all series and their commands, from then on
+ *   has a node without the type         all such keys and their commands, from then on
  */
-import { SERIES_TYPE } from "../../base/record/data-types.ts";
+import { SERIES_TYPE, SKETCH_TYPES } from "../../base/record/data-types.ts";
 import { moduleIdOf } from "../../rdb/foreign-values.ts";
-import { type Obstacles, shownKey } from "../../rdb/obstacles.ts";
+import { VECTOR_SET_ID } from "../../rdb/module-values.ts";
+import { isRedis8Command, type Obstacles, shownKey } from "../../rdb/obstacles.ts";
 import { RdbType } from "../../rdb/rdb-reader.ts";
 import type { CommandBatch } from "./batch.ts";
 import { withoutArguments } from "./byte-connection.ts";
 import { EncodedCommand } from "./encoded-command.ts";
 import type { ToleratedError } from "./feed-connection.ts";
 
-const TOO_OLD = /^ERR (unknown command 'ts\.|a node of the cluster .* has no time series)/i;
-const OLD_TARGET = "a node of the target is too old for time series";
 const WARNINGS_MAX = 20;
 const SAMPLE_WORDS = 3;
 const RESTORE_WORDS = 4;
 /** A payload has its type and the marker of a long number before the module's ID. */
 const MODULE_ID_AT = 2;
 const VERSION_BITS = 1023n;
-const SERIES_ID = moduleIdOf(SERIES_TYPE, 0);
 
-function restoresSeries(words: EncodedCommand): boolean {
-  if (!words.lower(0).startsWith("restore") || words.count < RESTORE_WORDS) return false;
+/** The types that came with one format. */
+interface Family {
+  readonly name: string;
+  /** The type in a report, by the module's ID without its version. */
+  readonly types: ReadonlyMap<bigint, string>;
+  /** Matches the refusals of a target that is too old. */
+  readonly tooOld: RegExp;
+  hasCommand(name: string): boolean;
+}
+
+const SERIES: Family = {
+  name: "time series",
+  types: new Map([[moduleIdOf(SERIES_TYPE, 0), "time series"]]),
+  tooOld: /^ERR (unknown command 'ts\.|a node of the cluster .* has no time series)/i,
+  hasCommand: (name) => name.startsWith("ts."),
+};
+
+const FAMILIES: readonly Family[] = [
+  SERIES,
+  {
+    name: "sketches and vector sets",
+    types: new Map([
+      [VECTOR_SET_ID, "vector set"],
+      ...SKETCH_TYPES.map((type) => [moduleIdOf(type, 0), "sketch"] as const),
+    ]),
+    tooOld: /^ERR (unknown command '(cf\.|vadd')|a node of the cluster .* has no vector sets)/i,
+    hasCommand: isRedis8Command,
+  },
+];
+
+/** Returns undefined unless the command restores a value of the family. */
+function restoredType({ types }: Family, words: EncodedCommand): string | undefined {
+  if (!words.lower(0).startsWith("restore") || words.count < RESTORE_WORDS) return undefined;
   const payload = words.word(RESTORE_WORDS - 1);
-  if (payload[0] !== RdbType.MODULE || payload.length < MODULE_ID_AT + 8) return false;
-  return (payload.readBigUInt64BE(MODULE_ID_AT) & ~VERSION_BITS) === SERIES_ID;
+  if (payload[0] !== RdbType.MODULE || payload.length < MODULE_ID_AT + 8) return undefined;
+  return types.get(payload.readBigUInt64BE(MODULE_ID_AT) & ~VERSION_BITS);
 }
 
-function isOfSeries(words: EncodedCommand): boolean {
-  return words.lower(0).startsWith("ts.") || restoresSeries(words);
+function familyOf(words: EncodedCommand): Family | undefined {
+  const name = words.lower(0);
+  return FAMILIES.find((each) => each.hasCommand(name) || restoredType(each, words) !== undefined);
 }
 
-export class SeriesSkips {
+export class ModuleSkips {
   readonly #obstacles: Obstacles;
   readonly #warn: ((text: string) => void) | undefined;
   readonly #warnedReasons = new Set<string>();
   readonly #words = new EncodedCommand();
-  #isTargetOld = false;
+  /** The families that the target is too old for. */
+  readonly #lacking = new Set<Family>();
   /** False if the writer has refused LENIENT, as one without time series does. */
   isTargetLenient = true;
 
@@ -54,29 +85,32 @@ export class SeriesSkips {
 
   /** Returns the batch without the commands that the target is known to refuse. */
   sendable(batch: CommandBatch): CommandBatch {
-    if (!this.#isTargetOld) return batch;
+    if (this.#lacking.size === 0) return batch;
     return batch.without((index) => {
-      const isLeftOut = isOfSeries(this.#read(batch, index));
-      if (isLeftOut) this.#count(batch, index, OLD_TARGET);
+      const family = familyOf(this.#read(batch, index));
+      const isLeftOut = family !== undefined && this.#lacking.has(family);
+      if (isLeftOut)
+        this.#count(batch, index, `a node of the target is too old for ${family.name}`);
       return isLeftOut;
     });
   }
 
-  /** Returns the batch to send instead; undefined if no series is the cause. `index` is that of the refused command, if it is known. */
+  /** Returns the batch to send instead; undefined if none of these types is the cause. `index` is that of the refused command, if it is known. */
   afterRefusal(
     batch: CommandBatch,
     index: number | undefined,
     reply: string,
   ): CommandBatch | undefined {
     const lacksType = reply.includes(SERIES_TYPE) && !this.isTargetLenient;
-    if (!this.#isTargetOld && (lacksType || TOO_OLD.test(reply))) {
-      this.#isTargetOld = true;
+    const lacking = lacksType ? SERIES : FAMILIES.find(({ tooOld }) => tooOld.test(reply));
+    if (lacking !== undefined && !this.#lacking.has(lacking)) {
+      this.#lacking.add(lacking);
       return batch;
     }
     if (index === undefined) return undefined;
     const words = this.#read(batch, index);
     const renamesSkipped = words.lower(0).startsWith("rename") && reply === "ERR no such key";
-    if (!(renamesSkipped || isOfSeries(words))) return undefined;
+    if (!renamesSkipped && familyOf(words) === undefined) return undefined;
     this.#count(batch, index, this.#reasonOf(reply));
     return batch.without((each) => each === index);
   }
@@ -101,7 +135,8 @@ export class SeriesSkips {
   #count(batch: CommandBatch, index: number, reason: string, keyAt = 1): void {
     const words = this.#words;
     const key = keyAt < words.count ? words.word(keyAt) : undefined;
-    const type = restoresSeries(words) ? "time series" : undefined;
+    const family = familyOf(words);
+    const type = family && restoredType(family, words);
     const database = batch.databaseBefore(index);
     this.#obstacles.meet({ kind: "modules", reason, key, database, type });
     if (this.#warnedReasons.size === WARNINGS_MAX || this.#warnedReasons.has(reason)) return;
