@@ -72,6 +72,27 @@ test.each([false, true])(
   },
 );
 
+test("a chunk that is loaded during a compaction keeps its filter", async () => {
+  await askLines(dkv.port, "CF.RESERVE k 1000000 BUCKETSIZE 1", "CF.INSERT k ITEMS a a a");
+  await ask("CF.DEL k a");
+  // The first byte of the second filter, which the compaction has passed.
+  await askLines(dkv.port, `CF.LOADCHUNK k ${2 ** 20 + 2} x`, "CF.COMPACT k", "CF.COMPACT k");
+  expect(await ask("CF.DEBUG k")).toContain("filters:2");
+});
+
+test("a body that is shorter or longer than its shape says is refused", async () => {
+  await ask("CMS.INITBYDIM k 2 1");
+  const body = Buffer.from(`${await ask("DUMP k")}`.slice(0, -10), "latin1");
+  const widthAt = 11;
+  expect(body[widthAt]).toBe(2);
+  for (const width of [1, 3]) {
+    body[widthAt] = width;
+    expect(await ask("RESTORE other 0", payloadOf(body))).toBe("-ERR Bad data format");
+  }
+  expect(await ask("CF._LOAD k CMSk-TYPE 7 a")).toBe("OK");
+  expect(await ask("CF._LOAD k CMSk-TYPE 7 ab")).toBe("-ERR received bad data");
+});
+
 test("a large merge keeps the expiry, and an overflow changes nothing", async () => {
   await askLines(dkv.port, "CMS.INITBYDIM k 200000 2", "EXPIRE k 100000");
   await ask("CMS.INCRBY k", ...items(6000).flatMap((item) => [item, "3"]));
@@ -93,6 +114,7 @@ test("a digest answers for one sample, and for the widest range", async () => {
 test("a size beyond a limit is refused with that limit", async () => {
   for (const line of [
     "CMS.INITBYDIM k 1 4097",
+    "CMS.INITBYDIM k 1073741825 1",
     "CMS.INITBYPROB k 1e-300 0.5",
     "TOPK.RESERVE k 100001",
     "TDIGEST.CREATE k COMPRESSION 10001",

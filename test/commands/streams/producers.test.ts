@@ -89,6 +89,13 @@ test("a name expires, and new names free the space of expired ones", async () =>
   expect(Number(await ask("MEMORY USAGE e"))).toBeLessThan(Number(before) / 2);
 }, 120_000);
 
+test("a stream without entries keeps its names", async () => {
+  const add = "XADD empty MAXLEN 0 IDMP p i * f v";
+  expect(await ask(`XADD empty ${FAR}-0 f v`, add, add)).toEqual(
+    [0, 1, 1].map((sequence) => `${FAR}-${sequence}`),
+  );
+});
+
 test("IDMPAUTO tells long values apart, and a long name is refused", async () => {
   const long = "x".repeat(300_000);
   const adds = ["a", "b", "a"].map((end) => `XADD l IDMPAUTO p * f ${long}${end}`);
@@ -114,6 +121,9 @@ test("while a node is older, clients get no producers and no new values of direc
     const fed = await run(["FEED OPEN f", "XADD s IDMP p i 1-0 f v", "FEED CLOSE f", "INFO stats"]);
     expect(`${fed}`).toMatch(/,1-0,.*dropped_idmp_commands:1\r/s);
     expect(await run(lines)).toEqual(lines.map(() => expect.stringMatching(/dkv 0\.1[34]\.0/)));
+    const [, payload] = await ask("XADD named IDMP p i * f v", "DUMP named");
+    expect(await askAll(port, [["RESTORE", "named", "0", `${payload}`]])).toEqual(["OK"]);
+    expect(`${await run(["XINFO STREAM named"])}`).not.toContain("idmp");
     expect(store.log.format).toBeLessThan(REDIS8_FORMAT);
     mixed.oldNodes.clear();
     mixed.tellAll();
