@@ -111,6 +111,13 @@ export function encodeElement({ norm, range, vector, name, attributes }: VectorE
   return Buffer.concat([head, vector, name, attributes]);
 }
 
+/** Takes an element up to the end of its vector, and borrows these bytes. */
+export const decodeVector = (bytes: Buffer): QuantizedVector => ({
+  norm: bytes.readFloatLE(0),
+  range: bytes.readFloatLE(RANGE_AT),
+  vector: bytes.subarray(VECTOR_AT),
+});
+
 /** The result borrows `bytes`. It is undefined if they are too few. */
 export function decodeElement(shape: SetShape, bytes: Buffer): VectorElement | undefined {
   const nameAt = VECTOR_AT + quantizedBytesOf(shape);

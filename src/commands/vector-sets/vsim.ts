@@ -36,9 +36,10 @@ const FILTER_EF_PER_HIT = 100;
 /** FILTER-EF counts nodes of Redis's graph, each with about so many neighbours to test. */
 const REFUSALS_PER_EF = 32;
 const HIT_BYTES = 64;
-/** The work of a job is counted in elements. So many codes, or so many bytes of a vector, count as one. */
+/** The work of a job is counted in elements. So many codes, bytes of a vector, or bytes of a FILTER count as one. */
 const CODES_PER_ELEMENT = 64;
 const ELEMENT_BYTES = 2048;
+const FILTER_BYTES_PER_ELEMENT = 128;
 
 interface Columns {
   hasScores: boolean;
@@ -98,7 +99,7 @@ function optionsFrom(request: Request, first: number): Options {
 function queryValues(request: Request, set: VectorSet): ReturnType<typeof vectorAt> {
   if (isWord(request, 2, "ele")) {
     const number = set.numberOf(bytesAt(request, 3)) ?? refuse("ERR element not found in set");
-    return { values: dequantize(set.shape, set.element(number)), next: 4 };
+    return { values: dequantize(set.shape, set.vectorOf(number)), next: 4 };
   }
   const { dimensions, inputDimensions } = set.shape;
   const { values, next } = vectorAt(request, 2);
@@ -117,7 +118,8 @@ function codeCountOf(set: VectorSet, hitCount: number, ef: number): number | und
 function sizeOf({ count: all, root }: VectorSet, { count, codeCount, filter }: SetQuery): number {
   const readCount =
     codeCount === undefined || filter !== undefined ? all : count + codeCount / CODES_PER_ELEMENT;
-  return Math.ceil(readCount * (1 + root.elementBytes / all / ELEMENT_BYTES));
+  const filterSize = (filter?.byteLength ?? 0) / FILTER_BYTES_PER_ELEMENT;
+  return Math.ceil(readCount * (1 + filterSize + root.elementBytes / all / ELEMENT_BYTES));
 }
 
 /** Returns the elements that the query finds, and their distances, from the farthest. */
@@ -216,7 +218,7 @@ export function* vlinks(context: CommandContext): Steps {
   if (number === undefined) return reply.nullBulk();
   const count = set.shape.links;
   const query = {
-    vector: set.element(number),
+    vector: set.vectorOf(number),
     count,
     codeCount: codeCountOf(set, count, DEFAULT_EF),
     isAllowed: (other: number) => other !== number,

@@ -17,18 +17,30 @@ type Token = Instruction | "(" | ")";
 export const FILTER_BYTES_MAX = 256 * 1024;
 /** Work is counted as bytes that are read. */
 const VALUE_WORK = 16;
+const DECIMAL_WORK = 32;
+const HEXADECIMAL_WORK = 16_384;
 const WORK_MAX = 1 << 25;
 const TOO_MUCH_WORK =
   "ERR the FILTER needs too much work for one element: search its long attributes less often";
 const NUMERIC_BYTES_MAX = 255;
+const PREFIX_BYTES = 8;
 const NUMBER = /-?[\d.eE]*/y;
 const SELECTOR = /\.([\w-]+|(?=\0|$))/y;
 const SIGN = /\*\*|[<>=!]=|&&|\|\||and|or|not|in|[-+*/%!<>()]/y;
 const WORD = /[a-zA-Z+\-*/%!()<>=|&]*/y;
 
+/** The work on the current element. */
+let work = 0;
+
+function spend(amount: number): void {
+  work += amount;
+  if (work > WORK_MAX) throw new CommandError(TOO_MUCH_WORK);
+}
+
 function numberOf(value: AttributeValue): number {
   if (typeof value === "number") return value;
   if (typeof value !== "string" || value.length > NUMERIC_BYTES_MAX) return 0;
+  spend(/0x/i.test(value) ? HEXADECIMAL_WORK : DECIMAL_WORK + 4 * value.length);
   return parseDouble(value.replace(/^[\t-\r ]+/, "")) ?? 0;
 }
 
@@ -39,9 +51,19 @@ function areEqual(a: AttributeValue, b: AttributeValue): boolean {
   return numberOf(a) === numberOf(b);
 }
 
+/** Why not includes(): its time can be the product of both lengths. */
+function hasSubstring(text: string, wanted: string): boolean {
+  const prefix = wanted.slice(0, PREFIX_BYTES);
+  for (let at = text.indexOf(prefix); at >= 0; at = text.indexOf(prefix, at + 1)) {
+    spend(VALUE_WORK + wanted.length);
+    if (text.startsWith(wanted, at)) return true;
+  }
+  return false;
+}
+
 function isIn(a: AttributeValue, b: AttributeValue): boolean {
   if (Array.isArray(b)) return b.some((each) => areEqual(a, each));
-  return typeof a === "string" && typeof b === "string" && b.includes(a);
+  return typeof a === "string" && typeof b === "string" && hasSubstring(b, a);
 }
 
 /** C's pow() has numbers in two cases where JavaScript has NaN. */
@@ -50,7 +72,7 @@ const power = (a: number, b: number): number =>
 
 function workOf(value: AttributeValue): number {
   if (typeof value === "string") return value.length;
-  return Array.isArray(value) ? VALUE_WORK * value.length : 0;
+  return Array.isArray(value) ? value.reduce((sum, each) => sum + VALUE_WORK + workOf(each), 0) : 0;
 }
 
 const numeric = (
@@ -151,13 +173,13 @@ function postfixOf(tokens: readonly Token[]): Instruction[] | undefined {
 }
 
 export class AttributeFilter {
-  /** The work of the last call of matches(). */
-  work = 0;
+  readonly byteLength: number;
   readonly #program: readonly Instruction[];
   readonly #names = new Set<string>();
 
   /** Throws a CommandError. The text has one character a byte, and ends at a zero byte. */
   constructor(text: string) {
+    this.byteLength = text.length;
     const cursor = new TextCursor(text.slice(0, text.indexOf("\0") + 1 || undefined));
     const tokens: Token[] = [];
     while (cursor.peek() > "\0") tokens.push(readToken(cursor, tokens.at(-1)));
@@ -172,16 +194,20 @@ export class AttributeFilter {
     if (depth !== 1) refuse(cursor);
   }
 
+  /** The work of the last call of matches(), of any filter. */
+  get work(): number {
+    return work;
+  }
+
   matches(attributes: string): boolean {
-    this.work = VALUE_WORK * this.#program.length;
+    work = VALUE_WORK * this.#program.length;
     const values = attributes === "" ? undefined : selectValues(attributes, this.#names);
     if (values === undefined) return false;
     const stack: AttributeValue[] = [];
     for (const instruction of this.#program) {
       if ("apply" in instruction) {
         const right = stack.pop()!;
-        this.work += workOf(right);
-        if (this.work > WORK_MAX) throw new CommandError(TOO_MUCH_WORK);
+        spend(workOf(right));
         stack.push(Number(instruction.apply(instruction === NOT ? null : stack.pop()!, right)));
       } else stack.push("name" in instruction ? values.get(instruction.name)! : instruction.value);
     }

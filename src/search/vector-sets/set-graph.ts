@@ -69,7 +69,7 @@ export class SetGraph {
   #searchFor(index: SetIndex, number: number): SetSearch {
     const place = placeOf(number);
     return new SetSearch(index, {
-      vector: index.element(number),
+      vector: index.vectorOf(number),
       count: this.#width,
       codeCount: CODE_COUNT,
       isRough: true,

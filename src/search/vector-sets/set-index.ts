@@ -68,7 +68,7 @@ export class SetIndex {
     });
     this.lists = new VectorLists(this.parts, pointBytesOf(this.#spec), LIST_LENGTH_MAX, this.slabs);
     this.#sweep = new ListSweep(this.parts, this.lists, (number) =>
-      this.pointOf(this.element(number)),
+      this.pointOf(this.vectorOf(number)),
     );
   }
 
@@ -77,11 +77,11 @@ export class SetIndex {
     return this.dimensions > this.#spec.dimensions;
   }
 
-  /** Reads an element, and counts that as work of the step. */
-  element(number: number): VectorElement {
-    const element = this.set.element(number);
-    this.parts.countRead(element.vector.length + element.attributes.length);
-    return element;
+  /** Reads a vector, and counts that as work of the step. */
+  vectorOf(number: number): QuantizedVector {
+    const quantized = this.set.vectorOf(number);
+    this.parts.countRead(quantized.vector.length);
+    return quantized;
   }
 
   /** Part of the format: dimensions beyond those of a point are added to the first ones. */
@@ -119,9 +119,9 @@ export class SetIndex {
       const list = this.lists.remove(--root.listedCount);
       if (number !== last) {
         this.lists.remove(number);
-        this.lists.append(list, number, this.pointOf(this.element(last)));
+        this.lists.append(list, number, this.pointOf(this.vectorOf(last)));
       }
-    } else if (number < root.listedCount) this.#relist(number, this.element(last));
+    } else if (number < root.listedCount) this.#relist(number, this.vectorOf(last));
     this.set.remove(number);
     this.#maintain();
   }
@@ -136,7 +136,7 @@ export class SetIndex {
     if (root.listedCount === 0 && root.count <= UNLISTED_MAX) return;
     const end = Math.min(root.count, root.listedCount + LISTED_AT_ONCE);
     for (; root.listedCount < end; root.listedCount++)
-      this.lists.add(root.listedCount, this.pointOf(this.element(root.listedCount)));
+      this.lists.add(root.listedCount, this.pointOf(this.vectorOf(root.listedCount)));
     // Each record repeats the key, so a step might not fit a unit. The set of such a key is small.
     if (keyBytes > SHORT_KEY_BYTES_MAX) return;
     // A sample is too large to keep for each of many sets.

@@ -140,8 +140,9 @@ export class SetSearch {
     const distance = this.#distanceTo(start);
     if (distance > this.#distanceMax) return true;
     if (filter !== undefined) {
-      const isMatch = filter.matches(index.element(number).attributes.toString("latin1"));
-      index.parts.countRead(filter.work);
+      const { attributes } = index.set.element(number);
+      const isMatch = filter.matches(attributes.toString("latin1"));
+      index.parts.countRead(start.length + attributes.length + filter.work);
       if (!isMatch) return false;
     }
     this.#keep(distance, number);

@@ -43,7 +43,12 @@ test(`a replica finds the newest elements, also after a failover, seed ${SEED}`,
     await until("the replica has it", async () => (await askAll(port, requests))[1] === 1);
     expect(await askAll(port, requests)).toEqual(["OK", 1, [name]]);
   }
+  // The next writer takes over with a cache from before the last writes.
+  const search = ["VSIM", model.key, "FP32", blobOf(model.vector())];
+  for (const node of cluster.nodes) await askAll(node.port, [["READONLY"], search]);
+  await model.write(port, 200, 0.9);
   await cluster.failOver();
+  await model.check(port);
   await model.write(cluster.replica.port, 300, 0.5);
   await model.check(cluster.replica.port);
 });

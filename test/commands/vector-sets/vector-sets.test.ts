@@ -7,7 +7,9 @@ import { footerOf } from "../../../src/rdb/rdb-writer.ts";
 import { checkIndexes } from "../../../src/search/index/check-indexes.ts";
 import { indexesOf } from "../../../src/search/index/indexes.ts";
 import { SetGraph } from "../../../src/search/vector-sets/set-graph.ts";
+import { SetSearch } from "../../../src/search/vector-sets/set-search.ts";
 import { atOnce } from "../../../src/store/jobs/job.ts";
+import { LONG_ELEMENTS } from "../../../src/store/jobs/jobs.ts";
 import type { VectorSet } from "../../../src/store/types/vector-sets/vector-set.ts";
 import { Log } from "../../../src/wal/log.ts";
 import { imageOf, StartingNode } from "../../migration/load/starting-node.ts";
@@ -38,6 +40,15 @@ function withSet(key: string, action: (set: VectorSet) => void): Promise<void> {
     action(storeOf().vectorSet.open());
   });
 }
+
+/** Adds the elements 0 to count − 1 to the set `k`, at so many radians. */
+const addAround = (count: number) =>
+  askAll(
+    dkv.port,
+    Array.from({ length: count }, (_, at) =>
+      `VADD k VALUES 3 ${Math.cos(at)} ${Math.sin(at)} 0 ${at} NOQUANT`.split(" "),
+    ),
+  );
 
 beforeAll(async () => {
   dkv = await new StartingNode(imageOf({})).start();
@@ -108,6 +119,45 @@ test("equal, zero and infinite vectors hide no other, and their graph is mutual 
   expect([reached.size, layers[0]!.length]).toEqual([count, 3]);
 }, 120_000);
 
+test("a unit that is taken back leaves nothing in the cache of lists", async () => {
+  await addAround(1100);
+  const undone = withSet("k", (set) => {
+    const index = indexesOf(storeOf()).vectorSets.ofOpenSet();
+    const vector = set.vectorOf(1099);
+    index.remove(1099);
+    set.save();
+    const search = new SetSearch(index, { vector, count: 1, codeCount: 2000 });
+    while (!search.step(index)) index.parts.beginStep();
+    throw new Refusal("ERR undone");
+  });
+  expect(await undone.catch(({ message }) => message)).toBe("ERR undone");
+  expect(await ask("VSIM k ELE 1099 COUNT 3")).toContain("1099");
+}, 120_000);
+
+test("a set and its copy have caches of their own, and FILTER-EF ends a search", async () => {
+  await addAround(1100);
+  await ask("COPY k k DB 1");
+  await ask("VADD k VALUES 3 0 0 1 up NOQUANT");
+  expect(await ask("VSIM k VALUES 3 0 0 1 COUNT 1")).toEqual(["up"]);
+  await ask("SWAPDB 0 1");
+  expect(await ask("VSIM k VALUES 3 0 0 1 EPSILON 0.1")).toEqual([]);
+  await ask("VSETATTR k 0 {}");
+  expect(await ask("VSIM k VALUES 3 -1 0 0 FILTER 1")).toEqual(["0"]);
+  expect(await ask("VSIM k VALUES 3 -1 0 0 FILTER 1 FILTER-EF 1")).toEqual([]);
+}, 120_000);
+
+test("deep attributes and a long name in a payload meet their limits", async () => {
+  await ask("VADD k VALUES 1 1 a SETATTR", `{"a":${"[".repeat(500_000)}`);
+  expect(await ask("VSIM k ELE a FILTER .a")).toEqual([]);
+  const body = Buffer.from(REDUCED.replace("050161", `055001${"61".repeat(4097)}`), "hex");
+  expect(await ask("RESTORE long 0", payloadOf(body))).toContain("at most 4096 bytes");
+});
+
+test("RESTORE refuses a vector that is longer than its dimensions", async () => {
+  const body = Buffer.from(REDUCED.replace("0508e8", "050900e8"), "hex");
+  expect(await ask("RESTORE k 0", payloadOf(body))).toBe("-ERR Bad data format");
+});
+
 test("VINFO and VLINKS show one layer with the nearest elements", async () => {
   for (const rest of ["1 0 a", "-1 0 b", "0 1 c SETATTR {}", "1 0 a"])
     await ask(`VADD k VALUES 2 ${rest} NOQUANT M 4`);
@@ -143,6 +193,44 @@ test("a request beyond a limit is refused, and names the limit", async () => {
     "a",
   ]);
 });
+
+test("FILTER counts conversions and repeated comparisons as work", async () => {
+  const attributes = { h: "0x1p-1000", a: Array(5000).fill(1), s: `${"b".repeat(50_000)}c` };
+  await ask("VADD k VALUES 1 1 a SETATTR", JSON.stringify(attributes));
+  const search = (filter: string) => ask("VSIM k ELE a FILTER", filter);
+  for (const filter of [".h in .a", `${".h+".repeat(5000)}1`, `"${"b".repeat(2000)}ac" in .s`])
+    expect(await search(filter)).toContain("too much work");
+  expect(await search(`"${"b".repeat(99)}c" in .s and "" in .s and .h > 0`)).toEqual(["a"]);
+  expect(await search(`"${"b".repeat(99)}d" in .s`)).toEqual([]);
+});
+
+test("a long FILTER makes the search of a small set a long job", async () => {
+  await addAround(20);
+  using steps = spyOn(storeOf().jobs, "steps");
+  for (const count of [1, 20_000]) await ask("VSIM k ELE 0 FILTER", `${"1+".repeat(count)}1`);
+  const [short, long] = steps.mock.calls.map(([{ size }]) => size);
+  expect(short).toBeLessThan(LONG_ELEMENTS);
+  expect(long).toBeGreaterThan(LONG_ELEMENTS);
+});
+
+test.each([2, 8200])(
+  "lists and distances of %d dimensions read no attributes",
+  async (count) => {
+    const add = (name: number) => ["VADD", "k", "FP32", "AAAA".repeat(count), `${name}`, "NOQUANT"];
+    await askAll(
+      dkv.port,
+      Array.from({ length: 128 }, (_, at) => add(at)),
+    );
+    for (let at = 0; at < 8; at++) await ask(`VSETATTR k ${at}`, "a".repeat(100_000));
+    using chains = spyOn(storeOf().vectorSet.parts, "readChain");
+    expect(await askAll(dkv.port, [add(128)])).toEqual([1]);
+    expect(await ask("VSIM k FP32", "AAA\xc1".repeat(count), "EPSILON", "0.1")).toEqual([]);
+    expect(
+      chains.mock.results.filter(({ value }) => (value as Buffer).length > 100_000).length,
+    ).toBe(0);
+  },
+  120_000,
+);
 
 test(`malformed filters, attributes and payloads get an answer, seed ${SEED}`, async () => {
   const random = new SimRandom(SEED);

@@ -82,14 +82,14 @@ export class SetParts {
 
   /** Returns the first bytes of a chain, valid until the next use of a part. */
   readStart(first: number, length: number): Uint8Array {
-    if (length > PIECE_BYTES) return this.readChain(first).subarray(0, length);
+    if (length > PIECE_BYTES) return this.readChain(first, length).subarray(0, length);
     return this.#linked(first).subarray(LINK_BYTES, LINK_BYTES + length);
   }
 
-  /** Returns a copy. */
-  readChain(first: number): Buffer {
+  /** Returns a copy. It ends with the part that completes `wantedBytes`. */
+  readChain(first: number, wantedBytes = Number.POSITIVE_INFINITY): Buffer {
     const pieces: Buffer[] = [];
-    for (let number = first; number !== 0; ) {
+    for (let number = first; number !== 0 && pieces.length * PIECE_BYTES < wantedBytes; ) {
       if (pieces.length > this.#root.sideEnd) throw DAMAGED_SET;
       const part = this.#linked(number);
       pieces.push(bufferOf(part, LINK_BYTES, part.length));

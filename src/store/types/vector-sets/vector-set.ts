@@ -8,7 +8,9 @@ import { REDIS8_FORMAT } from "../../../base/record/formats.ts";
 import { RecordType } from "../../../base/record/record.ts";
 import {
   decodeElement,
+  decodeVector,
   encodeElement,
+  type QuantizedVector,
   quantizedBytesOf,
   type SetShape,
   VECTOR_AT,
@@ -147,6 +149,13 @@ export class VectorSet {
     const element = decodeElement(this.shape, this.parts.readChain(FIRST_ELEMENT + number));
     if (element === undefined) throw DAMAGED_SET;
     return element;
+  }
+
+  /** Returns a copy, without reading long attributes. */
+  vectorOf(number: number): QuantizedVector {
+    const start = Buffer.from(this.startOf(number));
+    if (start.length < VECTOR_AT + quantizedBytesOf(this.shape)) throw DAMAGED_SET;
+    return decodeVector(start);
   }
 
   /** Returns an encoded element up to the end of its vector, valid until the next use of a part. */
