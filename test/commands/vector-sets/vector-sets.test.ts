@@ -52,6 +52,8 @@ const addAround = (count: number) =>
 
 beforeAll(async () => {
   dkv = await new StartingNode(imageOf({})).start();
+  // The usual account has no room for the caches of several sets.
+  dkv.parts.account.resize(512 << 20);
 });
 beforeEach(() => ask("FLUSHALL"));
 afterAll(() => dkv.stop());
@@ -252,6 +254,9 @@ test(`malformed filters, attributes and payloads get an answer, seed ${SEED}`, a
 });
 
 test("nothing is logged while the cluster cannot have the format", async () => {
+  // The job for a long payload writes in units of its own.
+  await addAround(120);
+  const payload = `${await ask("DUMP k")}`;
   const raise = spyOn(Log.prototype, "raiseFormat").mockImplementation(() => undefined);
   const node = await new StartingNode(imageOf({})).start();
   raise.mockRestore();
@@ -261,8 +266,9 @@ test("nothing is logged while the cluster cannot have the format", async () => {
   const requests = [
     "VADD k VALUES 1 1 a".split(" "),
     ["RESTORE", "k", "0", payloadOf(Buffer.from(REDUCED, "hex"))],
+    ["RESTORE", "k", "0", payload],
   ];
-  expect(await askAll(node.port, requests)).toEqual(["-ERR old", "-ERR old"]);
+  expect(await askAll(node.port, requests)).toEqual(requests.map(() => "-ERR old"));
   expect(log.nextSequence).toBe(nextSequence);
   await node.stop();
 });
