@@ -245,6 +245,12 @@ test.each<[object, string | undefined, string | undefined]>([
   expect(/^The console (is \w+ \w+(?::\/\/)?)/m.exec(output)?.[1]).toBe(note);
 });
 
+test("redis-compatibility is 8 only where Helm knows that the installation is new", async () => {
+  const words = ["install", "db", CHART, "-n", "strict", "--dry-run=server"];
+  expect(await outputOf(plane.helm(words, {}))).toMatch(/redis-compatibility "?8/);
+  expect(await outputOf(template({}))).toMatch(/redis-compatibility "?7\.4/);
+});
+
 test("an installation into a namespace that is not there yet generates its Secret", async () => {
   const words = ["install", "db", CHART, "-n", "new", "--create-namespace", "--dry-run=server"];
   expect(await outputOf(plane.helm(words, {}))).toContain("kind: Secret");

@@ -43,7 +43,7 @@ cluster:
 # Further directives of docs/configuration.md. A list gives one line for each item.
 #   maxmemory-policy: allkeys-lru
 #   rename-command: ['FLUSHALL ""', 'FLUSHDB ""']
-# redis-compatibility `auto`: 8 for a new installation. An upgrade keeps what the installation had.
+# redis-compatibility `auto`: 8 for a new installation. An upgrade keeps what the installation had. Under Argo CD and `helm template` it is 7.4.
 config:
   redis-compatibility: auto
 

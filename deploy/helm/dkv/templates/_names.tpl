@@ -123,5 +123,7 @@ labels: {{- merge $labels (index (append . dict) 3) $.Values.commonLabels | toYa
 
 {{/* The meaning of redis-compatibility `auto`. Charts before 0.14.0 set 7.4, and did not record it. */}}
 {{- define "dkv.compatibility" -}}
-{{- (include "dkv.formerRecord" . | fromJson).compatibility | default (ternary "8" "7.4" .Release.IsInstall) -}}
+{{- /* A Helm without a cluster, as under Argo CD, takes each run for an installation. */ -}}
+{{- $isNew := and .Release.IsInstall (not (empty (lookup "v1" "ConfigMap" .Release.Namespace ""))) -}}
+{{- (include "dkv.formerRecord" . | fromJson).compatibility | default (ternary "8" "7.4" $isNew) -}}
 {{- end -}}
