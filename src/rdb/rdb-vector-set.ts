@@ -15,9 +15,9 @@ import {
   matrixBytesOf,
   Quantization,
   quantizedBytesOf,
-  type SetShape,
   shapeExcess,
   type VectorElement,
+  type VectorSetShape,
 } from "../base/vectors/set-shape.ts";
 import { BeyondLimit, ensure } from "./byte-reader.ts";
 import { ModuleItem } from "./foreign-values.ts";
@@ -33,7 +33,7 @@ const scales = new Float32Array(2);
 const scaleBits = new BigUint64Array(scales.buffer);
 
 export interface SetHead {
-  readonly shape: SetShape;
+  readonly shape: VectorSetShape;
   /** Undefined for the standard matrix, and without REDUCE. */
   readonly matrix: Buffer | undefined;
 }
@@ -59,7 +59,7 @@ function* rowsOf({ shape, matrix }: SetHead): Generator<Buffer> {
       Buffer.from(standardRow(row, cells).buffer);
 }
 
-function readMatrix(reader: RdbReader, shape: SetShape): Buffer | undefined {
+function readMatrix(reader: RdbReader, shape: VectorSetShape): Buffer | undefined {
   const matrix = text(reader);
   ensure(matrix.length > 0 && matrix.length === matrixBytesOf(shape));
   const rows = rowsOf({ shape, matrix });
@@ -98,16 +98,16 @@ export function* readVectorSet(reader: RdbReader): Generator<SetEntry> {
   tagged(reader, ModuleItem.END);
 }
 
-export interface SetOutline extends SetHead {
+export interface VectorSetOutline extends SetHead {
   readonly count: number;
   readonly hasAttributes: boolean;
 }
 
 export class VectorSetWriter {
   readonly #writer: RdbWriter;
-  readonly #outline: SetOutline;
+  readonly #outline: VectorSetOutline;
 
-  constructor(writer: RdbWriter, outline: SetOutline) {
+  constructor(writer: RdbWriter, outline: VectorSetOutline) {
     this.#writer = writer;
     this.#outline = outline;
   }

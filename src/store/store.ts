@@ -49,7 +49,7 @@ import { PagesAhead } from "./types/collections/pages-ahead.ts";
 import { contentOf, LOST_CONTENT } from "./types/collections/root.ts";
 import { JsonDocument } from "./types/json/document.ts";
 import { Series } from "./types/series/series.ts";
-import { Sketches } from "./types/sketches/sketch.ts";
+import { SketchKeys } from "./types/sketches/sketch.ts";
 import { Stream } from "./types/streams/stream.ts";
 import { Strings } from "./types/strings/strings.ts";
 import { Values } from "./types/strings/values.ts";
@@ -128,7 +128,7 @@ export class Store {
   readonly keyspace: Keyspace;
   readonly strings: Strings;
   readonly filter: BloomFilter;
-  readonly sketches: Sketches;
+  readonly sketches: SketchKeys;
   /** Hashes, lists, sets and sorted sets. */
   readonly collections: Collections;
   readonly pagesAhead: PagesAhead;
@@ -193,7 +193,7 @@ export class Store {
       runAside: (...work) => this.housekeeping.runAside(...work),
     });
     this.filter = new BloomFilter(this.#records, this);
-    this.sketches = new Sketches(this.#records, this);
+    this.sketches = new SketchKeys(this.#records, this);
     this.pagesAhead = new PagesAhead(parts.memtable);
     const host: TreeHost = {
       found: this.found,

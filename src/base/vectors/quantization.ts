@@ -7,8 +7,8 @@ import {
   type QuantizedVector,
   quantizedBytesOf,
   RANGE_AT,
-  type SetShape,
   VECTOR_AT,
+  type VectorSetShape,
 } from "./set-shape.ts";
 
 const { fround } = Math;
@@ -45,7 +45,7 @@ function normOf(values: Float32Array): number {
   return sum === 0 ? 1 : fround(Math.sqrt(sum));
 }
 
-export function quantize(shape: SetShape, values: Float32Array): QuantizedVector {
+export function quantize(shape: VectorSetShape, values: Float32Array): QuantizedVector {
   const norm = normOf(values);
   const unit = values.map((value) => value / norm);
   if (shape.quantization === Quantization.FLOAT)
@@ -68,7 +68,7 @@ export function quantize(shape: SetShape, values: Float32Array): QuantizedVector
 
 /** Returns the values of VEMB. */
 export function dequantize(
-  shape: SetShape,
+  shape: VectorSetShape,
   { vector, norm, range }: QuantizedVector,
 ): Float32Array {
   if (shape.quantization === Quantization.FLOAT)
@@ -128,7 +128,11 @@ function bitDistance(a: Int32Array, b: Int32Array, dimensions: number): number {
 }
 
 /** Returns a function that measures from `query` to the encoded element in `other`, whatever that holds at the call. */
-function distanceTo(shape: SetShape, query: QuantizedVector, other: ArrayBuffer): () => number {
+function distanceTo(
+  shape: VectorSetShape,
+  query: QuantizedVector,
+  other: ArrayBuffer,
+): () => number {
   const { buffer } = new Uint8Array(query.vector);
   if (shape.quantization === Quantization.FLOAT) {
     const [a, b] = [new Float32Array(buffer), new Float32Array(other, VECTOR_AT)];
@@ -145,7 +149,7 @@ function distanceTo(shape: SetShape, query: QuantizedVector, other: ArrayBuffer)
 
 /** Returns a function that takes an encoded element up to the end of its vector. A distance that is no number counts as the greatest. */
 export function distancesFrom(
-  shape: SetShape,
+  shape: VectorSetShape,
   query: QuantizedVector,
 ): (element: Uint8Array) => number {
   const other = new Uint8Array(VECTOR_AT + query.vector.length);

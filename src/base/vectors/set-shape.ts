@@ -21,7 +21,7 @@ const NAME_BYTES_MAX = 4096;
 const ATTRIBUTES_BYTES_MAX = 1 << 20;
 const MATRIX_CELLS_MAX = 1 << 22;
 
-export interface SetShape {
+export interface VectorSetShape {
   readonly dimensions: number;
   /** 0 without REDUCE. */
   readonly inputDimensions: number;
@@ -44,12 +44,12 @@ export interface VectorElement extends QuantizedVector {
   readonly attributes: Buffer;
 }
 
-export function quantizedBytesOf({ dimensions, quantization }: SetShape): number {
+export function quantizedBytesOf({ dimensions, quantization }: VectorSetShape): number {
   if (quantization === Quantization.BINARY) return 8 * Math.ceil(dimensions / 64);
   return quantization === Quantization.INT8 ? dimensions : 4 * dimensions;
 }
 
-export const matrixBytesOf = (shape: SetShape): number =>
+export const matrixBytesOf = (shape: VectorSetShape): number =>
   4 * shape.dimensions * shape.inputDimensions;
 
 export function isSoundShape({
@@ -57,7 +57,7 @@ export function isSoundShape({
   inputDimensions,
   links,
   quantization,
-}: SetShape): boolean {
+}: VectorSetShape): boolean {
   return (
     dimensions > 0 &&
     Math.max(dimensions, inputDimensions) <= SET_DIMENSIONS_MAX &&
@@ -68,7 +68,7 @@ export function isSoundShape({
 }
 
 /** Returns the error for a shape beyond dkv's limits. */
-export function shapeExcess({ dimensions, inputDimensions }: SetShape): string | undefined {
+export function shapeExcess({ dimensions, inputDimensions }: VectorSetShape): string | undefined {
   if (dimensions * inputDimensions <= MATRIX_CELLS_MAX) return undefined;
   return `ERR the product of the dimensions before and after REDUCE is above ${MATRIX_CELLS_MAX}: reduce the vectors in the client`;
 }
@@ -90,11 +90,11 @@ export function encodeShape({
   inputDimensions,
   links,
   quantization,
-}: SetShape): Buffer {
+}: VectorSetShape): Buffer {
   return Buffer.from(Uint32Array.of(dimensions, inputDimensions, links, quantization).buffer);
 }
 
-export function decodeShape(bytes: Buffer, start = 0): SetShape {
+export function decodeShape(bytes: Buffer, start = 0): VectorSetShape {
   return {
     dimensions: bytes.readUInt32LE(start),
     inputDimensions: bytes.readUInt32LE(start + 4),
@@ -119,7 +119,7 @@ export const decodeVector = (bytes: Buffer): QuantizedVector => ({
 });
 
 /** The result borrows `bytes`. It is undefined if they are too few. */
-export function decodeElement(shape: SetShape, bytes: Buffer): VectorElement | undefined {
+export function decodeElement(shape: VectorSetShape, bytes: Buffer): VectorElement | undefined {
   const nameAt = VECTOR_AT + quantizedBytesOf(shape);
   if (bytes.length < nameAt) return undefined;
   const nameEnd = nameAt + bytes.readUInt32LE(NAME_BYTES_AT);

@@ -14,9 +14,9 @@ import {
   matrixBytesOf,
   Quantization,
   SET_SHAPE_BYTES,
-  type SetShape,
   shapeExcess,
   type VectorElement,
+  type VectorSetShape,
 } from "../../base/vectors/set-shape.ts";
 import { isWord } from "../../execution/arguments.ts";
 import { endStep } from "../../execution/command-steps.ts";
@@ -43,7 +43,7 @@ const DEFAULT_LINKS = 16;
 const QUANTIZATION_WORDS = ["noquant", "q8", "bin"];
 
 interface Addition {
-  readonly shape: SetShape;
+  readonly shape: VectorSetShape;
   readonly matrix?: Buffer | undefined;
   readonly element: VectorElement;
   readonly keepsAttributes: boolean;
@@ -67,7 +67,7 @@ function optionsFrom(request: Request, first: number) {
 }
 
 /** Opens the set, which has to be missing or of the asked shape. */
-function openAs(set: VectorSet, asked: SetShape): void {
+function openAs(set: VectorSet, asked: VectorSetShape): void {
   if (!set.open().exists) {
     const excess = shapeExcess(asked);
     if (excess !== undefined) refuse(excess);

@@ -20,7 +20,7 @@ import { EncodingFlag, PageContent } from "../types/collections/page.ts";
 import { contentOf, LOST_CONTENT, ROOT_ENCODING_OFFSET } from "../types/collections/root.ts";
 import type { JsonDocument } from "../types/json/document.ts";
 import type { Series } from "../types/series/series.ts";
-import type { Sketches } from "../types/sketches/sketch.ts";
+import type { SketchKeys } from "../types/sketches/sketch.ts";
 import { SKETCH_CONTENTS } from "../types/sketches/sketch-record.ts";
 import type { Stream } from "../types/streams/stream.ts";
 import type { Strings } from "../types/strings/strings.ts";
@@ -35,7 +35,7 @@ const EMBEDDED_BYTES_MAX = 44;
 export interface FoundValue {
   readonly found: RecordView;
   readonly filter: BloomFilter;
-  readonly sketches: Sketches;
+  readonly sketches: SketchKeys;
   readonly strings: Strings;
   readonly collections: Collections;
   readonly stream: Stream;

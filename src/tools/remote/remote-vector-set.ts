@@ -1,15 +1,17 @@
 /** Reads a vector set of a running server. Texts have one character a byte. */
 import {
   QUANTIZATION_NAMES,
-  type SetShape,
   type VectorElement,
+  type VectorSetShape,
 } from "../../base/vectors/set-shape.ts";
 import { itemsOf, mapOf } from "../client/reply-value.ts";
 import { PAGE_BYTES, type RemoteValue, scoreOf, ValueChanged } from "./remote-value.ts";
 
 const PAGE_LENGTH_MAX = 256;
 
-export async function describeVectorSet(value: RemoteValue): Promise<SetShape & { count: number }> {
+export async function describeVectorSet(
+  value: RemoteValue,
+): Promise<VectorSetShape & { count: number }> {
   const reply = await value.read("VINFO");
   if (reply === null) throw new ValueChanged();
   const info = mapOf(reply);

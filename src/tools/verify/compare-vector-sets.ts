@@ -3,8 +3,8 @@ import type { ByteBudget } from "../../base/memory/byte-budget.ts";
 import { dequantize } from "../../base/vectors/quantization.ts";
 import {
   QUANTIZATION_NAMES,
-  type SetShape,
   type VectorElement,
+  type VectorSetShape,
 } from "../../base/vectors/set-shape.ts";
 import { PAGE_BYTES, type RemoteValue } from "../remote/remote-value.ts";
 import {
@@ -20,11 +20,11 @@ import { type Difference, differs, NOTHING, shown } from "./difference.ts";
 const ROUNDING_SHARE = 1e-5;
 const LEVEL_SHARE = 1 / 127;
 
-const settingsOf = ({ dimensions, links, quantization }: SetShape): string =>
+const settingsOf = ({ dimensions, links, quantization }: VectorSetShape): string =>
   `${dimensions} dimensions of ${QUANTIZATION_NAMES[quantization]}, M ${links}`;
 
 function compareElements(
-  shape: SetShape,
+  shape: VectorSetShape,
   name: string,
   a?: VectorElement,
   b?: VectorElement,

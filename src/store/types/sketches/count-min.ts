@@ -9,7 +9,7 @@ import {
   totalOf,
 } from "../../../base/record/sketch-shape.ts";
 import { inUnit, type Job, type Steps } from "../../jobs/job.ts";
-import type { Sketch, Sketches } from "./sketch.ts";
+import type { Sketch, SketchKeys } from "./sketch.ts";
 import { sketchBuilder, storedShape } from "./sketch-record.ts";
 
 const MERGED_BYTES = 32 * 1024;
@@ -49,7 +49,7 @@ export interface WeightedSketch {
 /** Returns the weighted sums of a range of counters; undefined if one is no counter. */
 function* sumsOf(
   job: Job,
-  sketches: Sketches,
+  sketches: SketchKeys,
   sources: readonly WeightedSketch[],
   offset: number,
   length: number,
@@ -77,7 +77,7 @@ function* sumsOf(
  */
 export function* mergeCounters(
   job: Job,
-  sketches: Sketches,
+  sketches: SketchKeys,
   sources: readonly WeightedSketch[],
   shape: SketchShape<CountMinField>,
 ): Steps<((expiry: number) => void) | undefined> {

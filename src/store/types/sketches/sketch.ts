@@ -1,7 +1,7 @@
 /**
  * The sketch that one command works on: its shape, and its body as an array of bytes. sketch-record.ts has the records.
  *
- *     select(key) ─► Sketches.open() or create() ─► reads and changes, on copies of the parts ─► save(): patches
+ *     select(key) ─► SketchKeys.open() or create() ─► reads and changes, on copies of the parts ─► save(): patches
  *
  * Its key has to be selected for each call. Only save() and pause() write.
  */
@@ -67,7 +67,7 @@ interface PartCopy {
   hasChanged: boolean;
 }
 
-export class Sketches {
+export class SketchKeys {
   readonly #store: SketchStore;
 
   constructor(records: Records, host: FilterHost) {

@@ -33,7 +33,7 @@ import {
   encodeShape,
   isSoundShape,
   SET_SHAPE_BYTES,
-  type SetShape,
+  type VectorSetShape,
 } from "../../../base/vectors/set-shape.ts";
 import { PageContent } from "../collections/page.ts";
 import { ROOT_CONTENT_OFFSET } from "../collections/root.ts";
@@ -70,7 +70,7 @@ export class SetRoot implements PagesRoot {
   matrix = 0;
   shape = decodeShape(this.bytes, SHAPE_AT);
 
-  clear(version: number, shape: SetShape): void {
+  clear(version: number, shape: VectorSetShape): void {
     this.bytes.fill(0).set(encodeShape(shape), SHAPE_AT);
     this.bytes[ROOT_CONTENT_OFFSET] = PageContent.VECTOR_SET;
     this.bytes.writeUIntLE(version, 6, 6);

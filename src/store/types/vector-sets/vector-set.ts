@@ -12,9 +12,9 @@ import {
   encodeElement,
   type QuantizedVector,
   quantizedBytesOf,
-  type SetShape,
   VECTOR_AT,
   type VectorElement,
+  type VectorSetShape,
 } from "../../../base/vectors/set-shape.ts";
 import { refuseMoreParts } from "../../records/long-keys.ts";
 import type { Records } from "../../records/records.ts";
@@ -77,7 +77,7 @@ export class VectorSet {
   }
 
   /** Begins a set, which needs an element before save(). `matrix` is undefined for the standard one. */
-  create(shape: SetShape, matrix?: Buffer, stagedVersion?: number): void {
+  create(shape: VectorSetShape, matrix?: Buffer, stagedVersion?: number): void {
     const { root, parts } = this;
     this.#records.raiseFormat(REDIS8_FORMAT);
     root.clear(stagedVersion ?? this.#records.nextSequence, shape);
@@ -104,7 +104,7 @@ export class VectorSet {
     return this.exists ? this.root.count : 0;
   }
 
-  get shape(): SetShape {
+  get shape(): VectorSetShape {
     return this.root.shape;
   }
 
