@@ -8,11 +8,11 @@ import { dequantize } from "../../base/vectors/quantization.ts";
 import type { QuantizedVector, VectorElement } from "../../base/vectors/set-shape.ts";
 import { SHORT_KEY_BYTES_MAX } from "../../store/records/long-keys.ts";
 import type { Store } from "../../store/store.ts";
-import type { SetParts } from "../../store/types/vector-sets/set-parts.ts";
+import { DAMAGED_SET, type SetParts } from "../../store/types/vector-sets/set-parts.ts";
 import { SIDE_KINDS, SideKind } from "../../store/types/vector-sets/set-root.ts";
 import type { VectorSet } from "../../store/types/vector-sets/vector-set.ts";
 import type { CacheHost } from "../shared/cache-host.ts";
-import { FieldParts, PartNumber, type VectorParts } from "../vectors/field-parts.ts";
+import { DAMAGED_FIELD, FieldParts, PartNumber, type VectorParts } from "../vectors/field-parts.ts";
 import { POINT_BYTES_MAX } from "../vectors/kernels.ts";
 import { ListSweep } from "../vectors/list-sweep.ts";
 import { type Point, pointBytesOf, pointOf } from "../vectors/points.ts";
@@ -26,6 +26,8 @@ const UNLISTED_MAX = 128;
 const LISTED_AT_ONCE = 8;
 /** A smaller set is searched exactly, and its lists are not cached. */
 export const EXACT_COUNT_MAX = 2 * LIST_LENGTH_MAX;
+/** One write takes a whole sample, and a list of equal vectors has any length. */
+const SAMPLED_MAX = 4 * LIST_LENGTH_MAX;
 const INDEXES_MAX = 256;
 const { LISTS, PLACES } = PartNumber;
 
@@ -41,6 +43,15 @@ const listPartsOf = (parts: SetParts): VectorParts => ({
   remove: (number) => parts.remove(sideNumberOf(number)),
   takeNumber: (isHead) => LISTS + parts.take(isHead ? SideKind.HEAD : SideKind.PAGE),
 });
+
+/** Runs work on the lists of a set. Their own error for damage has the advice for a search index. */
+export function withSetErrors<T>(work: () => T): T {
+  try {
+    return work();
+  } catch (error) {
+    throw error === DAMAGED_FIELD ? DAMAGED_SET : error;
+  }
+}
 
 /** Its methods need the set open. */
 export class SetIndex {
@@ -67,8 +78,11 @@ export class SetIndex {
       },
     });
     this.lists = new VectorLists(this.parts, pointBytesOf(this.#spec), LIST_LENGTH_MAX, this.slabs);
-    this.#sweep = new ListSweep(this.parts, this.lists, (number) =>
-      this.pointOf(this.vectorOf(number)),
+    this.#sweep = new ListSweep(
+      this.parts,
+      this.lists,
+      (number) => this.pointOf(this.vectorOf(number)),
+      SAMPLED_MAX,
     );
   }
 
@@ -96,6 +110,10 @@ export class SetIndex {
 
   /** Adds an element, or replaces the one with its name. `number` is the result of numberOf(). */
   put(number: number | undefined, element: VectorElement): void {
+    withSetErrors(() => this.#put(number, element));
+  }
+
+  #put(number: number | undefined, element: VectorElement): void {
     const { set, lists } = this;
     const { root } = set;
     root.addedCount++;
@@ -113,6 +131,10 @@ export class SetIndex {
 
   /** REQUIRES: the set has another element. */
   remove(number: number): void {
+    withSetErrors(() => this.#remove(number));
+  }
+
+  #remove(number: number): void {
     const { root } = this.set;
     const last = root.count - 1;
     if (last < root.listedCount) {

@@ -12,7 +12,7 @@ import { linked } from "../vectors/field-parts.ts";
 import { IdHeap } from "../vectors/id-heap.ts";
 import { NearestLists } from "../vectors/nearest-lists.ts";
 import type { AttributeFilter } from "./attribute-filter.ts";
-import type { SetIndex } from "./set-index.ts";
+import { type SetIndex, withSetErrors } from "./set-index.ts";
 
 /** Candidates wait for better ones, which may exclude them, until there are so many. */
 const CANDIDATES_MAX = 1024;
@@ -64,8 +64,10 @@ export class SetSearch {
 
   /** Returns true if the search has ended. */
   step(index: SetIndex): boolean {
-    while (!index.parts.isStepOver) if (!this.#advance(index)) return true;
-    return false;
+    return withSetErrors(() => {
+      while (!index.parts.isStepOver) if (!this.#advance(index)) return true;
+      return false;
+    });
   }
 
   /** Returns false if nothing is left to do. */

@@ -43,13 +43,21 @@ export class ListSweep {
   readonly #parts: FieldParts;
   readonly #lists: VectorLists;
   readonly #pointOf: (document: number) => Point;
+  readonly #sampledMax: number;
   #sample: Sample | undefined = undefined;
   #borders: Border[] = [];
 
-  constructor(parts: FieldParts, lists: VectorLists, pointOf: (document: number) => Point) {
+  /** A sample is drawn from about the last `sampledMax` entries of a list. */
+  constructor(
+    parts: FieldParts,
+    lists: VectorLists,
+    pointOf: (document: number) => Point,
+    sampledMax = Number.POSITIVE_INFINITY,
+  ) {
     this.#parts = parts;
     this.#lists = lists;
     this.#pointOf = pointOf;
+    this.#sampledMax = sampledMax;
   }
 
   get isSampling(): boolean {
@@ -97,7 +105,8 @@ export class ListSweep {
     const { pages } = this.#lists;
     const { lastPage, centre } = linked(pages.head(list));
     const pointsMax = Math.min(SAMPLE_POINTS_MAX, Math.floor(ROWS_BYTES_MAX / centre.length));
-    const stride = Math.max(1, Math.round(pages.lengthOf(list) / pointsMax));
+    const sampledCount = Math.min(pages.lengthOf(list), this.#sampledMax);
+    const stride = Math.max(1, Math.round(sampledCount / pointsMax));
     const [document] = idsOf(linked(pages.page(lastPage)));
     return { list, points: [this.#pointOf(document!)], pointsMax, stride, nextPage: lastPage };
   }

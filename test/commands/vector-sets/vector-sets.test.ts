@@ -8,6 +8,7 @@ import { checkIndexes } from "../../../src/search/index/check-indexes.ts";
 import { indexesOf } from "../../../src/search/index/indexes.ts";
 import { SetGraph } from "../../../src/search/vector-sets/set-graph.ts";
 import { SetSearch } from "../../../src/search/vector-sets/set-search.ts";
+import { PartNumber } from "../../../src/search/vectors/field-parts.ts";
 import { atOnce } from "../../../src/store/jobs/job.ts";
 import { LONG_ELEMENTS } from "../../../src/store/jobs/jobs.ts";
 import type { VectorSet } from "../../../src/store/types/vector-sets/vector-set.ts";
@@ -119,6 +120,36 @@ test("equal, zero and infinite vectors hide no other, and their graph is mutual 
       for (const other of links) reached.add(other);
     }
   expect([reached.size, layers[0]!.length]).toEqual([count, 3]);
+}, 120_000);
+
+test("a write samples only the end of a very long list", async () => {
+  await addAround(200);
+  const open = () => indexesOf(storeOf()).vectorSets.ofOpenSet();
+  // Repeated entries stand for equal vectors, which would take many more commands.
+  for (let round = 0; round < 100; round++)
+    await withSet("k", (set) => {
+      const index = open();
+      const point = index.pointOf(set.vectorOf(0));
+      const [list] = index.lists.nearest(point, 1, []);
+      for (let at = 0; at < 40; at++) index.lists.append(list!, 0, point);
+      set.save();
+    });
+  using reads = spyOn(storeOf().vectorSet, "vectorOf");
+  expect(await ask("VADD k VALUES 3 0 0 1 up NOQUANT")).toBe(1);
+  expect(reads.mock.calls.length).toBeGreaterThan(500);
+  expect(reads.mock.calls.flat().filter((number) => number > 0 && number < 200)).toEqual([]);
+}, 120_000);
+
+test("a damaged list gets the advice for a set", async () => {
+  await addAround(1100);
+  await withSet("k", (set) => {
+    const { parts, lists } = indexesOf(storeOf()).vectorSets.ofOpenSet();
+    for (const number of [PartNumber.DIRECTORY, lists.placeOf(0)])
+      parts.write(number, Buffer.alloc(13));
+    set.save();
+  });
+  for (const line of ["VADD k VALUES 3 0 0 1 up NOQUANT", "VREM k 0", "VSIM k ELE 0", "DUMP k"])
+    expect(await ask(line)).toContain("restore the key from a backup");
 }, 120_000);
 
 test("a unit that is taken back leaves nothing in the cache of lists", async () => {
