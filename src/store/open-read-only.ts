@@ -22,8 +22,6 @@ const SEGMENT_BYTES_MIN = 4 * MIB;
 const SEGMENT_BYTES_MAX = 64 * MIB;
 const SEGMENT_COUNT = 3;
 const CACHE_BYTES = 4 * MIB;
-/** Only the export of a vector set uses shares of it: for the links of its graph, and to cache its lists. */
-const ACCOUNT_BYTES_MIN = 256 * MIB;
 const TABLE_MEMORY_BYTES = 16 * MIB;
 const OPEN_TABLES_MAX = 128;
 /** The runtime with its heap, and the two caches. Measured. */
@@ -85,7 +83,7 @@ export function toolStoreOptions(fileSystem: FileSystem, directory: string, cloc
       slowReadMicros: TUNING_BOUNDS.slowReadMicros[1],
     },
     minFreeDiskBytes: () => 0,
-    account: new MemoryAccount(Math.max(ACCOUNT_BYTES_MIN, 8 * segmentBytes)),
+    account: new MemoryAccount(8 * segmentBytes),
     valueBytesMax: 0,
     onCommitted: () => undefined,
   } as const;

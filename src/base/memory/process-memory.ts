@@ -45,6 +45,7 @@ export interface ProcessMemory {
   readonly recordCollections?: typeof recordCollections;
   readonly trimHeap?: typeof trimHeap;
   readonly releaseCode?: typeof releaseCode;
+  readonly allocatedBytesOf?: typeof allocatedBytesOf;
   readonly swap?: typeof SwappedMemory.begin;
 }
 
@@ -70,6 +71,21 @@ function readStatus(): string {
 function field(status: string, name: string): number | undefined {
   const at = status.indexOf(`\n${name}:`);
   return at < 0 ? undefined : Number.parseInt(status.slice(at + name.length + 2), 10) * KIB;
+}
+
+/** Shared mappings without a file (arenas are such) count as RssShmem. */
+function allocatedIn(status: string): number | undefined {
+  const bytes = field(status, "RssAnon");
+  return bytes === undefined ? undefined : bytes + (field(status, "RssShmem") ?? 0);
+}
+
+/** Returns MemoryReading.allocatedBytes of another process; undefined if it has ended, or the system does not tell. */
+function allocatedBytesOf(pid: number): number | undefined {
+  try {
+    return allocatedIn(fs.readFileSync(`/proc/${pid}/status`, "latin1"));
+  } catch {
+    return undefined;
+  }
 }
 
 /**
@@ -105,6 +121,7 @@ export class SystemProcessMemory implements ProcessMemory {
   readonly recordCollections = recordCollections;
   readonly trimHeap = trimHeap;
   readonly releaseCode = releaseCode;
+  readonly allocatedBytesOf = allocatedBytesOf;
   readonly swap = SwappedMemory.begin;
   #heap = { atMs: -Infinity, bytes: 0 };
   #last: MemoryReading | undefined = undefined;
@@ -125,12 +142,7 @@ export class SystemProcessMemory implements ProcessMemory {
       this.#heap = { atMs: nowMs, bytes: process.memoryUsage().heapUsed };
     const status = this.#pages === undefined ? "" : readStatus();
     const residentBytes = field(status, "VmRSS") ?? this.residentBytes();
-    // Shared mappings without a file (arenas are such) count as RssShmem.
-    const anonymousBytes = field(status, "RssAnon");
-    const allocatedBytes =
-      anonymousBytes === undefined
-        ? residentBytes
-        : anonymousBytes + (field(status, "RssShmem") ?? 0);
+    const allocatedBytes = allocatedIn(status) ?? residentBytes;
     return { residentBytes, allocatedBytes, heapUsedBytes: this.#heap.bytes };
   }
 

@@ -29,6 +29,8 @@ export interface ChildEnd {
 }
 
 export interface Child {
+  /** Undefined if it could not start. */
+  readonly pid: number | undefined;
   /** Its standard output. The child waits while this is not read, and fails at its next write if this process has ended. */
   readonly output: AsyncIterable<Buffer>;
   readonly ended: Promise<ChildEnd>;
@@ -67,5 +69,5 @@ function startRuntime(argv: readonly string[]): Child {
     child.kill("SIGKILL");
     child.stdout.destroy();
   };
-  return { output: child.stdout, ended, kill };
+  return { pid: child.pid, output: child.stdout, ended, kill };
 }

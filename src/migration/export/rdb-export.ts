@@ -47,6 +47,8 @@ const Opcode = { LIBRARY: 0xf5, AUX: 0xfa, EXPIRY: 0xfc, DATABASE: 0xfe, END: 0x
 const PIECE_BYTES = 256 * 1024;
 const UNIT_STEPS_MAX = 2048;
 const PAGE_KEYS = 512;
+/** The account's limit from the first vector set on. Its shares hold the links of a graph, and cache the lists. */
+const VECTOR_ACCOUNT_BYTES_MIN = 256 << 20;
 /** The databases that Redis has by default. */
 const DEFAULT_DATABASES = 16;
 /** An empty range is no accident if so many of its slots should have keys: the chance is about e^−20. */
@@ -291,7 +293,10 @@ class RdbExport {
         cause: error,
       });
     }
-    this.#hasVectorSets ||= facts?.content === PageContent.VECTOR_SET;
+    if (facts?.content === PageContent.VECTOR_SET) {
+      this.#hasVectorSets = true;
+      store.account.resize(Math.max(store.account.limitBytes, VECTOR_ACCOUNT_BYTES_MIN));
+    }
     this.#hasDocuments ||= facts?.content === PageContent.JSON;
     this.#hasFilters ||= hasSparseParts(facts?.content ?? 0);
     this.#hasSeries ||= facts?.content === PageContent.SERIES;

@@ -33,7 +33,7 @@ export interface SnapshotExportParts {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly processMemory: ProcessMemory;
-  /** The memory that the child takes. */
+  /** The memory that the child takes as a rule. */
   readonly childBytes: number;
 }
 
@@ -130,7 +130,16 @@ class SnapshotExport {
     this.#receiver = receiver;
     this.#ticker = parts.clock.every(WANTED_POLL_MS, () => {
       if (!receiver.isWanted || this.#givingWay.signal.aborted) this.#child?.kill();
+      this.#lend();
     });
+  }
+
+  /** Lends more while the child has more, as for the graph of a vector set. The pages of the program are shared. */
+  #lend(): void {
+    const { processMemory, childBytes } = this.#parts;
+    const pid = this.#child?.pid;
+    if (pid === undefined) return;
+    processMemory.lentBytes = Math.max(childBytes, processMemory.allocatedBytesOf?.(pid) ?? 0);
   }
 
   async run(snapshot: string, isFunctionsOnly: boolean): Promise<void> {

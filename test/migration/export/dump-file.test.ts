@@ -1,9 +1,16 @@
 /** SAVE and BGSAVE with `bgsave-rdb`. */
-import { afterAll, expect, test } from "bun:test";
+import { afterAll, expect, spyOn, test } from "bun:test";
 import { chmodSync, existsSync, mkdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
+import { Readable } from "node:stream";
+import {
+  type ProcessMemory,
+  SystemProcessMemory,
+} from "../../../src/base/memory/process-memory.ts";
+import * as programs from "../../../src/base/process/own-program.ts";
 import { Config } from "../../../src/config/config.ts";
 import { DumpFile } from "../../../src/migration/export/dump-file.ts";
-import type { SnapshotExports } from "../../../src/migration/export/snapshot-export.ts";
+import { SnapshotExports } from "../../../src/migration/export/snapshot-export.ts";
+import * as snapshots from "../../../src/store/directory/snapshot.ts";
 import { string } from "../../commands/dump/old-encodings.ts";
 import { HAS_REDIS } from "../../model/subject.ts";
 import { CrashStates, seededRandom } from "../../support/crash-states.ts";
@@ -148,3 +155,34 @@ test("without dir, the file goes to the working directory if the import came fro
     expect([...node.fileSystem.image().keys()]).toContain(source);
   }
 });
+
+test.skipIf(process.platform !== "linux")(
+  "a server lends the child of an export all that it has allocated",
+  async () => {
+    const node = await new StartingNode(imageOf({})).start();
+    // This process stands for the child.
+    using _child = spyOn(programs, "startChild").mockReturnValue({
+      pid: process.pid,
+      output: Readable.from([]),
+      ended: Promise.resolve({ isSuccess: true, errors: "" }),
+      kill: () => undefined,
+    });
+    using _snapshot = spyOn(snapshots, "writeSnapshot").mockResolvedValue(undefined);
+    const processMemory: ProcessMemory = new SystemProcessMemory();
+    const exports = new SnapshotExports({
+      ...node.parts,
+      directory: scene.path("lending"),
+      processMemory,
+      childBytes: 1,
+    });
+    const receiver = {
+      isWanted: true,
+      take: () => Promise.resolve(),
+      finish: () => until("more is lent", async () => processMemory.lentBytes! > 1 << 20),
+    };
+    const problem = await exports.run(node.server.context, receiver, false);
+    await node.stop();
+    expect([problem, processMemory.lentBytes]).toEqual([undefined, 0]);
+  },
+  120_000,
+);
