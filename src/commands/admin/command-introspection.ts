@@ -24,7 +24,7 @@ import {
 import { withOwnDocs } from "../../execution/table/own-commands.ts";
 import { ReplyWriter } from "../../resp/reply-writer.ts";
 import { replyHelp } from "../shared/help.ts";
-import { MODULES } from "../shared/modules.ts";
+import { modulesOf } from "../shared/modules.ts";
 import docsText from "./command-docs.txt" with { type: "text" };
 import { allArguments, type DocsArgument } from "./command-options.ts";
 
@@ -221,10 +221,10 @@ export function baseDocsOf(spec: CommandSpec): JsonMap {
   return (docs["subcommands"] as JsonMap)[spec.name] as JsonMap;
 }
 
-function withAllOptions(name: string, docs: JsonMap): JsonMap {
-  const all = allArguments(name, docs["arguments"] as DocsArgument[] | undefined);
+function withAllOptions(name: string, docs: JsonMap, isRedis8: boolean): JsonMap {
+  const all = allArguments(name, docs["arguments"] as DocsArgument[] | undefined, isRedis8);
   const subcommands = Object.entries((docs["subcommands"] ?? {}) as Record<string, JsonMap>).map(
-    ([each, own]) => [each, withAllOptions(each, own)],
+    ([each, own]) => [each, withAllOptions(each, own, isRedis8)],
   );
   return {
     ...docs,
@@ -275,7 +275,7 @@ export function replyCommandDocs(
   request: RequestWords,
   reply: IntrospectionReply,
   isShown = ALL,
-  docsOf = (spec: CommandSpec) => withAllOptions(spec.name, baseDocsOf(spec)),
+  docsOf = baseDocsOf,
 ): void {
   const specs = new Set<CommandSpec>(request.count === 2 ? TOP_LEVEL_COMMANDS.filter(isShown) : []);
   for (let at = 2; at < request.count; at++) {
@@ -294,15 +294,15 @@ export function replyCommandList(
   request: RequestWords,
   reply: IntrospectionReply,
   isShown = ALL,
+  isRedis8 = false,
 ): void {
   let specs = COMMANDS.filter(isShown);
   if (request.count !== 2) {
     const isFilter = request.count === 5 && request.latin1(2).toLowerCase() === "filterby";
     const kind = isFilter ? request.latin1(3).toLowerCase() : "";
     const wanted = isFilter ? request.latin1(4).toLowerCase() : "";
-    const categories = MODULES.find(({ name }) => name.toLowerCase() === wanted)?.categories ?? [];
-    if (kind === "module")
-      specs = specs.filter((each) => categories.some((name) => each.aclCategories.includes(name)));
+    const named = modulesOf(isRedis8).find(({ name }) => name.toLowerCase() === wanted);
+    if (kind === "module") specs = specs.filter((each) => named?.has(each));
     else if (kind === "aclcat") specs = specs.filter((each) => each.aclCategories.includes(wanted));
     else if (kind === "pattern") specs = specs.filter((each) => matchesGlob(wanted, each.name));
     else {
@@ -373,14 +373,27 @@ function info(context: CommandContext): void {
 }
 
 function list(context: CommandContext): void {
-  if (namesFit(context, 2)) replyCommandList(context.request, context.reply, shownBy(context));
+  if (namesFit(context, 2))
+    replyCommandList(
+      context.request,
+      context.reply,
+      shownBy(context),
+      context.server.config.isRedis8,
+    );
+}
+
+function describe(context: CommandContext): void {
+  const { request, reply, server } = context;
+  replyCommandDocs(request, reply, shownBy(context), (spec) =>
+    withAllOptions(spec.name, baseDocsOf(spec), server.config.isRedis8),
+  );
 }
 
 export const COMMAND_INTROSPECTION_HANDLERS: Handlers = {
   ...Object.fromEntries(helps),
   command: (context) => replyCommand(context.reply, shownBy(context)),
   "command|count": (context) => replyCommandCount(context.reply, shownBy(context)),
-  "command|docs": (context) => replyCommandDocs(context.request, context.reply, shownBy(context)),
+  "command|docs": describe,
   "command|getkeys": (context) =>
     replyCommandKeys(context.request, context.reply, false, shownBy(context)),
   "command|getkeysandflags": (context) =>

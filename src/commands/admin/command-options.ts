@@ -73,6 +73,9 @@ const ROWS: readonly (readonly [commands: string, FurtherOptions])[] = [
 const FURTHER_OPTIONS = new Map(
   ROWS.flatMap(([commands, options]) => commands.split(" ").map((name) => [name, options])),
 );
+const REDIS8_OPTIONS = new Map(FURTHER_OPTIONS).set("xadd", {
+  after: { nomkstream: `${REFERENCES} [IDMPAUTO <pid> | IDMP (<pid> <iid>)]` },
+});
 
 function flagged(argument: DocsArgument, flag: "optional" | "multiple"): DocsArgument {
   const ofToken = flag === "multiple" && argument.token !== undefined ? ["multiple_token"] : [];
@@ -127,12 +130,14 @@ function parse(grammar = ""): DocsArgument[] {
 export function allArguments(
   command: string,
   known: readonly DocsArgument[] | undefined,
+  isRedis8 = false,
 ): DocsArgument[] {
   if (known === undefined) {
     const own = OWN_COMMANDS.find(({ info }) => info.name === command && command.includes("|"));
     return parse(own?.help[0]?.replace(/^\S+/, ""));
   }
-  const { after = {}, besides = {}, instead = {} } = FURTHER_OPTIONS.get(command) ?? {};
+  const options = isRedis8 ? REDIS8_OPTIONS : FURTHER_OPTIONS;
+  const { after = {}, besides = {}, instead = {} } = options.get(command) ?? {};
   for (const name of Object.keys({ ...after, ...besides, ...instead }))
     assert(
       known.some((each) => each.name === name),

@@ -216,7 +216,7 @@ export const SERVER_HANDLERS: Handlers = {
   compact,
   finalize,
   lastsave: lastSave,
-  "module|list": ({ reply }) => replyModules(reply),
+  "module|list": ({ reply, server }) => replyModules(reply, server.config.isRedis8),
   monitor,
   role,
   save,

@@ -85,7 +85,7 @@ function hello(context: CommandContext): void {
     server.cluster?.replication.isServing ?? followedSource(server.store) === undefined;
   reply.bulkString(isMaster || isShownAsPrimary(server, client) ? "master" : "replica");
   reply.bulkString("modules");
-  replyModules(reply);
+  replyModules(reply, server.config.isRedis8);
   if (zone === "") return;
   reply.bulkString("availability_zone");
   reply.bulkString(zone);

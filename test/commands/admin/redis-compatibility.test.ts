@@ -42,6 +42,19 @@ test("HSETEX NX with more fields than run whole sets them all", async () => {
   expect(await ask("HLEN", "long")).toBe(count);
 });
 
+test.each([
+  ["COMMAND DOCS XADD", /IDMPAUTO,.*IDMP,/],
+  ["COMMAND LIST FILTERBY MODULE vectorset", /vadd/],
+  ["MODULE LIST", /vectorset,ver,1,/],
+  ["HELLO", /vectorset,ver,1,/],
+  ["INFO modules", /vectorset,ver=1,/],
+])("%s shows %p only with redis-compatibility 8", async (line, pattern) => {
+  for (const release of ["7.0", "8", "7.4"]) {
+    await ask("CONFIG", "SET", "redis-compatibility", release);
+    expect(pattern.test(`${await ask(...line.split(" "))}`)).toBe(release === "8");
+  }
+});
+
 test("CONFIG SET changes the version in INFO and in Lua", async () => {
   const versions = async () => [
     await info("redis_version"),

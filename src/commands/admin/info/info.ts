@@ -7,7 +7,7 @@ import { sleep } from "../../../base/clock.ts";
 import type { MemoryReading } from "../../../base/memory/process-memory.ts";
 import type { Client } from "../../../execution/client.ts";
 import type { CommandContext, Handlers, ServerContext } from "../../../execution/handler.ts";
-import { MODULES } from "../../shared/modules.ts";
+import { modulesOf } from "../../shared/modules.ts";
 import { dkvFields, keyspaceFields, persistenceFields } from "./engine.ts";
 import { memoryFields } from "./memory.ts";
 import { clusterFields, replicationFields } from "./replication.ts";
@@ -31,8 +31,8 @@ interface Section {
   fields(server: ServerContext, client: Client, readMemory: () => MemoryReading): InfoField[];
 }
 
-const moduleFields = (): InfoField[] =>
-  MODULES.map(({ name, version }) => [
+const moduleFields = ({ config }: ServerContext): InfoField[] =>
+  modulesOf(config.isRedis8).map(({ name, version }) => [
     "module",
     `name=${name},ver=${version},api=1,filters=0,usedby=[],using=[],options=[]`,
   ]);
