@@ -10,8 +10,9 @@ import {
   test,
 } from "bun:test";
 import { RemoteKeyspace } from "../../../src/tools/remote/remote-keyspace.ts";
+import { imageOf, StartingNode } from "../../migration/load/starting-node.ts";
 import { HAS_REDIS } from "../../model/subject.ts";
-import { until } from "../../support/dkv-cluster.ts";
+import { askAll, until } from "../../support/dkv-cluster.ts";
 import { connect } from "../../support/random-writes.ts";
 import { RunningImport } from "../../support/running-import.ts";
 import { redisCommand, type ServerProcess, startServer } from "../../support/server-process.ts";
@@ -73,6 +74,29 @@ describe.skipIf(!HAS_REDIS)("import --scan", () => {
     await deny("-dump");
     expect(await scan().result()).toMatch(/^0: (copying: .*\n)*Imported 5 keys/);
     await expectEqual(redis.port, port, "--strict");
+  });
+
+  test("--skip modules passes the sketches and vector sets that the user may not read", async () => {
+    const node = await new StartingNode(imageOf({})).start();
+    await using _ = { [Symbol.asyncDispose]: () => node.stop() };
+    const run = (...lines: string[]) =>
+      askAll(
+        node.port,
+        lines.map((line) => line.split(" ")),
+      );
+    await run(
+      "SET s v",
+      "CF.RESERVE c 1000000",
+      `VADD v VALUES 1 1 a SETATTR ${"a".repeat(600_000)}`,
+    );
+    const from = [`redis://u:pw@127.0.0.1:${node.port}`, "-p", port, "--scan", "--replace"];
+    for (const rules of ["-cf.scandump -vinfo -dump", "-memory -cf.info -vcard"]) {
+      await run(`ACL SETUSER u on >pw ~* &* +@all ${rules}`);
+      expect(await new RunningImport(...from).result()).toMatch(/^[12]: .*NOPERM/s);
+      const result = await new RunningImport(...from, "--skip", "modules").result();
+      for (const part of [/^0: /, "MBbloomCF: 1", "vectorset: 1"]) expect(result).toMatch(part);
+      expect(await ask(target, 0, "KEYS", "*")).toEqual(["s"]);
+    }
   });
 
   test("a database that dkv lacks stops it, and a dry run lists it and writes nothing", async () => {

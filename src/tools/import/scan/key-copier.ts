@@ -8,11 +8,17 @@
  */
 import { assert } from "../../../base/assert.ts";
 import { ByteBudget } from "../../../base/memory/byte-budget.ts";
-import { isDataType, SERIES_TYPE } from "../../../base/record/data-types.ts";
+import {
+  isDataType,
+  SERIES_TYPE,
+  SKETCH_PREFIXES,
+  SKETCH_TYPES,
+  VECTOR_SET_TYPE,
+} from "../../../base/record/data-types.ts";
 import { KEY_BYTES_MAX } from "../../../base/record/record.ts";
 import type { SeriesShape } from "../../../base/record/series-shape.ts";
 import { BAD_FORMAT, BeyondLimit } from "../../../rdb/byte-reader.ts";
-import { type Obstacle, shownKey, UnheldValue } from "../../../rdb/obstacles.ts";
+import { isRedis8Type, type Obstacle, shownKey, UnheldValue } from "../../../rdb/obstacles.ts";
 import { readPayload } from "../../../rdb/rdb-values.ts";
 import type { Words } from "../../../resp/request-encoder.ts";
 import type { KeyPlace, RemoteKeyspace } from "../../remote/remote-keyspace.ts";
@@ -96,8 +102,9 @@ export class KeyCopier {
           return this.#leaveOut(place, "oversized", error.reason, seen);
         if (error instanceof UnheldValue)
           return this.#leaveOut(place, error.kind, error.message, seen);
-        if (isSeriesDenied(error) && this.#request.obstacles.skips("modules"))
-          return this.#leaveOut(place, "modules", error.message, { type: SERIES_TYPE });
+        const type = deniedType(error, seen);
+        if (type !== undefined && this.#request.obstacles.skips("modules"))
+          return this.#leaveOut(place, "modules", (error as ToolError).message, { type });
         if (!(error instanceof ValueChanged)) throw error;
         if (attempt === ATTEMPTS_MAX) throw restless(place, error);
       }
@@ -254,9 +261,16 @@ interface SeenKey {
   type?: string;
 }
 
-/** Returns true if the source's user may not run a command on time series. */
-function isSeriesDenied(error: unknown): error is ToolError {
-  return error instanceof ToolError && /NOPERM .* 'ts\./i.test(error.message);
+/** Returns the key's type if the source's user may not run a command that reads a time series, a sketch or a vector set. */
+function deniedType(error: unknown, seen: SeenKey): string | undefined {
+  if (!(error instanceof ToolError)) return undefined;
+  const prefix = /NOPERM .* run the '(\w+)/.exec(error.message)?.[1]?.toUpperCase();
+  if (prefix === undefined) return undefined;
+  if (prefix === "TS") return SERIES_TYPE;
+  if (isRedis8Type(seen.type)) return seen.type;
+  // Without MEMORY USAGE, weigh() fails before it returns the type.
+  if (prefix === "VCARD") return VECTOR_SET_TYPE;
+  return SKETCH_TYPES.find((type) => SKETCH_PREFIXES[type] === prefix);
 }
 
 function hasLinks({ source, rules }: SeriesShape): boolean {
