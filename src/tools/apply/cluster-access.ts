@@ -1,4 +1,5 @@
 /** The running cluster, as a procedure sees it from the operator's machine: through its clients' port. */
+import { sleep } from "../../base/clock.ts";
 import { addressOf } from "../../base/text/typed-words.ts";
 import { addressesOf, clientOptions } from "../client/connection-options.ts";
 import { decodeReply } from "../client/reply-value.ts";
@@ -15,6 +16,8 @@ import { connectionOf } from "./folder/folder-connection.ts";
 
 const ASK_MS = 30_000;
 const HANDOVER_MS = 30_000;
+/** A handover that spreads the primaries has ended after this long. */
+const SPREADING_MS = 2000;
 
 export interface SeenNode {
   readonly id: string;
@@ -145,8 +148,18 @@ export class RunningCluster implements ClusterAccess {
       .sort((a, b) => rank(a.info) - rank(b.info) || (a.lagFrames ?? 0) - (b.lagFrames ?? 0));
     if (successor === undefined) return undefined;
     const options = { environment: this.#environment, timeoutMs: HANDOVER_MS };
-    await failOver(this.#camera, successor.id, options);
-    return addressOf(successor);
+    try {
+      await failOver(this.#camera, successor.id, options);
+      return addressOf(successor);
+    } catch (error) {
+      if (!(error instanceof ToolError)) throw error;
+      // The primary may have handed over by itself at the same moment.
+      await sleep(this.#environment.clock, SPREADING_MS);
+      const later = (await this.#camera.take()).sets.find(({ id }) => id === set!.id);
+      const writer = later && writerOf(later);
+      if (writer === undefined || addressOf(writer) === address) throw error;
+      return addressOf(writer);
+    }
   }
 
   async requireShardable(): Promise<void> {

@@ -158,12 +158,15 @@ export async function rollSteps(
     return restarts.some((it) => turnOf(it) === turnOf(change)) ? [] : filesFor(change);
   };
 
-  const added = changes.filter((each) => isAddedNode(each, changes));
+  const cluster = restarts.length > 0 ? await context.cluster.look() : undefined;
+  // A wiped node looks new, but the check before a restart waits for it.
+  const isKnown = (each: ServiceChange) =>
+    cluster !== undefined && nodeOf(each, cluster) !== undefined;
+  const added = changes.filter((each) => isAddedNode(each, changes) && !isKnown(each));
   const steps = [
     ...machines.flatMap((each) => checkSteps(context, each)),
     ...changes.filter((each) => !isDisruptive(each) && !added.includes(each)).flatMap(gentleSteps),
   ];
-  const cluster = restarts.length > 0 ? await context.cluster.look() : undefined;
   const turns = inTurns(restarts, cluster!);
   const isChecked = context.flags.check !== false;
   for (const turn of turns) {

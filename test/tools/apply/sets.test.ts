@@ -1,10 +1,14 @@
 /** Several replica sets on the same machines, in the model. procedures.long.ts also disturbs their growth and their restarts. */
-import { afterAll, beforeAll, beforeEach, expect, test } from "bun:test";
+import { afterAll, beforeAll, beforeEach, expect, spyOn, test } from "bun:test";
 import * as fs from "node:fs";
 import { join } from "node:path";
+import { toolEnvironment } from "../../../src/app/tool-environment.ts";
+import { RunningCluster } from "../../../src/tools/apply/cluster-access.ts";
 import { readFolder } from "../../../src/tools/apply/folder/folder-store.ts";
 import { MATCH_FOLDER } from "../../../src/tools/apply/match-folder.ts";
 import type { ApplyFlags } from "../../../src/tools/apply/procedure.ts";
+import { ClusterCamera, type ClusterPicture } from "../../../src/tools/cluster/cluster-picture.ts";
+import { ToolError } from "../../../src/tools/tool-error.ts";
 import { rotate, rotation, servingWithClients } from "../rotate/scenarios.ts";
 import { Bench, HOSTS, LATER_HOSTS, NEW, packageOf, removeBenches, WITH_SETS } from "./bench.ts";
 import { idOf, isCurrent, loadedBy, memberNodes } from "./model.ts";
@@ -177,6 +181,46 @@ test("a machine's turn waits for the check, also if one of its nodes has ended s
   site.openCluster = () => ({ ...cluster, check });
   const { exitCode } = await bench.run(MATCH_FOLDER, {}, site);
   expect([exitCode, bench.world.stops]).toEqual([1, []]);
+});
+
+test("a node that is disabled and wiped starts before the restarts", async () => {
+  bench.set("maxclients", "99");
+  const site = new ModelSite(bench.world, []);
+  const cluster = site.openCluster();
+  const known = await cluster.look();
+  site.openCluster = () => ({ ...cluster, look: () => Promise.resolve(known) });
+  const wiped = { activity: "stopped", isEnabled: false, data: undefined };
+  Object.assign(bench.world.machines["db2"]!.services["dkv@2"]!, wiped);
+  const { exitCode, text } = await bench.run(MATCH_FOLDER, {}, site);
+  expect([exitCode, /db\d: (re)?start \S+/.exec(text)?.[0]]).toEqual([0, "db2: start dkv@2"]);
+});
+
+test("a refused handover fails only if the node stays the primary", async () => {
+  const pictureOf = (writer: string) => {
+    const nodes = HOSTS.map((host, at) => ({
+      id: `${at}`.repeat(40),
+      host,
+      port: 6379,
+      role: host === writer ? "writer" : "replica",
+      kind: "member",
+      isReachable: true,
+      info: new Map(),
+    }));
+    return { sets: [{ id: "set", nodes }] } as unknown as ClusterPicture;
+  };
+  using take = spyOn(ClusterCamera.prototype, "take");
+  using _ = spyOn(ClusterCamera.prototype, "clientOf").mockImplementation(() =>
+    Promise.reject(new ToolError("refused")),
+  );
+  const environment = toolEnvironment({ command: "dkv", variables: {}, random: Math.random });
+  const { clock } = new ModelSite(bench.world, []);
+  const cluster = new RunningCluster(readFolder(bench.path), { ...environment, clock });
+  const outcomes = [];
+  for (const writer of HOSTS) {
+    take.mockResolvedValue(pictureOf(writer)).mockResolvedValueOnce(pictureOf("db1"));
+    outcomes.push(await cluster.handOver("db1:6379").catch(({ message }) => message));
+  }
+  expect(outcomes).toEqual(["refused", "db2:6379", "db3:6379"]);
 });
 
 test("--replace refuses a machine whose second node still serves", async () => {
