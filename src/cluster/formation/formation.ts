@@ -100,6 +100,8 @@ const FOREIGN_DATA =
   "the directory holds data of a replica set that this node has no place in: it stays a spare that is put into no set; to use it again, stop it, empty its directory and start it";
 const LOST_SETS =
   "documents of replica sets are missing that were not retired: is this the right coordinator, with all of its data? No set is formed";
+const LACKS_MACHINES =
+  "this node stays a spare, since a new replica set needs spares on more machines: start the nodes of the other machines, or add machines";
 
 /** Waits end, settings change and writes fail without a change of the documents. */
 const LOOK_MS = 1000;
@@ -124,6 +126,7 @@ export class Formation {
   #hasPresences = false;
   #hasComplained = false;
   #hasMissedSets = false;
+  #hasMissedMachines = false;
   /** The id of the set that an operator wants this node to join. */
   #invitedTo: string | undefined = undefined;
   /** The sets that lack nodes, and since when. */
@@ -230,6 +233,8 @@ export class Formation {
     const mayForm = needy === undefined && formerSet === "";
     const formed = mayForm ? this.#setsToForm(cluster, sets, present) : undefined;
     const isCrowded = shape.sharesMachines && formed?.some((set) => crowdsMachine(set, present));
+    const lacksSpares = mayForm && formed === undefined && sets.length > 0 && this.#mayAddSet;
+    if (isCrowded || (shape.sharesMachines && lacksSpares)) this.#missMachines();
     if (this.#spreadWait.holdsBack(formed ?? [], present) || formed === undefined || isCrowded) {
       this.#formable = undefined;
       const set = known.find(({ document }) => document === needy);
@@ -266,20 +271,27 @@ export class Formation {
     return found ?? (needy.length > 0 ? "wait" : undefined);
   }
 
+  /** No mark appears while the document of a sharded cluster stays. */
+  get #isSharded(): boolean {
+    return !this.#options.topology.isPlain && !this.#options.reader.hasPlainNode;
+  }
+
+  get #mayAddSet(): boolean {
+    return this.#isSharded && this.#options.formsMoreSets();
+  }
+
   #setsToForm(
     cluster: Pick<ClusterDocument, "id" | "setsFormed">,
     sets: readonly ReplicaSetDocument[],
     present: readonly PresentNode[],
   ): ReplicaSetDocument[] | undefined {
-    const { shape, reader, topology, formsMoreSets } = this.#options;
+    const { shape, topology } = this.#options;
     const initialSets = topology.isPlain ? 1 : shape.initialSets;
-    // No mark appears while the document of a sharded cluster stays.
-    const isSharded = !topology.isPlain && !reader.hasPlainNode;
     if (sets.length === 0) {
-      const mayForm = initialSets === 1 || isSharded;
+      const mayForm = initialSets === 1 || this.#isSharded;
       return mayForm ? firstSets(cluster.id, present, { ...shape, initialSets }) : undefined;
     }
-    const set = isSharded && formsMoreSets() ? nextSet(cluster, sets, present, shape) : undefined;
+    const set = this.#mayAddSet ? nextSet(cluster, sets, present, shape) : undefined;
     return set && [set];
   }
 
@@ -326,6 +338,12 @@ export class Formation {
     if (this.#hasMissedSets) return;
     this.#hasMissedSets = true;
     this.#options.logger.error(context, LOST_SETS);
+  }
+
+  #missMachines(): void {
+    if (this.#hasMissedMachines) return;
+    this.#hasMissedMachines = true;
+    this.#options.logger.info({}, LACKS_MACHINES);
   }
 
   async #form(

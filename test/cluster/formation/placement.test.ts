@@ -181,6 +181,15 @@ describe("nodes that share machines on purpose", () => {
     ]);
   });
 
+  test.each(["ww", "www"])("say once why the spares %s form no set", (machines) => {
+    const world = new FormingWorld(SEED);
+    world.formsMoreSets = true;
+    for (const each of ["xyz", machines]) start(world, each);
+    expect(world.lines.join().match(/needs spares on more machines/g)).toHaveLength(
+      machines.length,
+    );
+  });
+
   test("count a learner's machine, and wait for the place of a restored set's data", () => {
     const nodes = nodesAt(onMachines("xyy"));
     const { nodeId } = nodes[2]!;
