@@ -14,7 +14,7 @@ import type { Records } from "../records/records.ts";
 import { WrittenKeys } from "../records/written-keys.ts";
 import type { StoreParts } from "../store-parts.ts";
 import type { KeyGuards } from "../units/key-guards.ts";
-import { estimateExpiring } from "./expiry-estimate.ts";
+import { RecentExpiring } from "./expiry-estimate.ts";
 
 /** Share of a portion of the account that the filter of whileFilling() may take. */
 const FILTER_SHARE = 0.25;
@@ -33,12 +33,14 @@ export class Databases {
   readonly #records: Records;
   readonly #guards: KeyGuards;
   readonly #spaces: DatabaseSpaces;
+  readonly #expiring: RecentExpiring;
 
   constructor(parts: StoreParts, records: Records, guards: KeyGuards) {
     this.#parts = parts;
     this.#records = records;
     this.#guards = guards;
     this.#spaces = parts.spaces;
+    this.#expiring = new RecentExpiring(parts);
   }
 
   get selected(): number {
@@ -149,8 +151,8 @@ export class Databases {
 
   /** Returns estimates for the databases that have keys. */
   summarize(nowMs: number): DatabaseSummary[] {
-    const expiring = estimateExpiring(this.#parts, nowMs);
     const sizes = this.approximateSizes();
+    const expiring = this.#expiring.at(nowMs, sizes);
     const summaries: DatabaseSummary[] = [];
     for (let database = 0; database < sizes.length; database++) {
       const keys = sizes[database]!;

@@ -25,6 +25,13 @@ import type { Memtable } from "../../lsm/memtable/memtable.ts";
 import type { Resident } from "../log/resident.ts";
 import type { Segments } from "../log/segments.ts";
 
+/** Libraries send INFO on each connection, and a sample is most of its CPU (`bench commands --only info`). */
+const KEPT_MS = 100;
+/** The estimate for fewer keys is never kept, so it shows each write at once. */
+const KEPT_KEYS_MIN = 2048;
+/** An estimate is not kept beyond this change in the size of a database. */
+const KEPT_CHANGE_SHARE = 0.01;
+
 interface Parts {
   readonly lsm: Lsm;
   readonly memtable: Memtable;
@@ -64,4 +71,28 @@ export function estimateExpiring(parts: Parts, nowMs: number): ExpirySummary {
   for (const resident of parts.segments.unflushed)
     if (resident.memory.expiringCount > 0) sampleSegment(parts.memtable, resident, nowMs, estimate);
   return estimate;
+}
+
+/** Keeps the estimate for a moment, as Redis does with `avg_ttl`. */
+export class RecentExpiring {
+  readonly #parts: Parts;
+  #kept: { atMs: number; sizes: readonly number[]; estimate: ExpirySummary } | undefined;
+
+  constructor(parts: Parts) {
+    this.#parts = parts;
+  }
+
+  /** `sizes` are the present numbers of keys by database. */
+  at(nowMs: number, sizes: readonly number[]): ExpirySummary {
+    const kept = this.#kept;
+    const isRecent =
+      kept !== undefined &&
+      Math.abs(nowMs - kept.atMs) < KEPT_MS &&
+      kept.sizes.every((size, at) => Math.abs(sizes[at]! - size) <= size * KEPT_CHANGE_SHARE);
+    if (isRecent) return kept.estimate;
+    const estimate = estimateExpiring(this.#parts, nowMs);
+    const hasMany = sizes.some((size) => size >= KEPT_KEYS_MIN);
+    this.#kept = hasMany ? { atMs: nowMs, sizes, estimate } : undefined;
+    return estimate;
+  }
 }
