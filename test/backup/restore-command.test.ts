@@ -15,6 +15,8 @@ const scene = new ExportScene();
 const BACKUP = scene.path("backup");
 /** Permissions do not stop root, but a name of this length does. */
 const UNSEARCHABLE = scene.path("n".repeat(300));
+/** A busy machine gets these lines, too. */
+const PROGRESS = /^[a-z ]+: \d+%, /;
 /** A moment after the first writes. */
 let firstMs = 0;
 let emptyMs = 0;
@@ -31,7 +33,7 @@ async function restoreHere(
     randomBytes: (count) => crypto.getRandomValues(new Uint8Array(count)),
     signal: isStopped ? AbortSignal.abort() : new AbortController().signal,
     stdout: { write: (text) => output.push(text) },
-    stderr: { write: (text) => errors.push(text) },
+    stderr: { write: (text) => PROGRESS.test(text) || errors.push(text) },
   });
   return { status, output: output.join(""), errors: errors.join("") };
 }
