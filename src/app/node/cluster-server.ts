@@ -196,10 +196,14 @@ export class ClusterServer implements RunningNode {
     await this.#users.stop();
     await this.#archiver?.drain(LAST_ARCHIVE_MS);
     await this.#archiver?.close();
-    await this.#node.stop();
-    this.#forwarding.stop();
-    this.#peers.stop();
-    this.#transport.stop();
+    try {
+      await this.#node.stop();
+    } finally {
+      // The process outlives a scratch node that fails.
+      this.#forwarding.stop();
+      this.#peers.stop();
+      this.#transport.stop();
+    }
   }
 
   /**

@@ -69,7 +69,12 @@ export class ScratchSet implements ScratchStages {
     const settings = nodeSettings(parts.config, { addresses: [], readText: () => "" });
     const { clock } = parts;
     const coordinator = new MemoryCoordinator(ensemble, { clock, sessionTimeoutMs: PATIENCE_MS });
-    this.#nodes.set(await ClusterServer.start(parts, settings, coordinator), coordinator);
+    try {
+      this.#nodes.set(await ClusterServer.start(parts, settings, coordinator), coordinator);
+    } catch (error) {
+      await coordinator.close();
+      throw error;
+    }
   }
 
   async #stop(node: ClusterServer): Promise<void> {

@@ -1,9 +1,12 @@
 /** A replica's rehearsal, within this process. */
-import { expect, spyOn, test } from "bun:test";
+import { expect, mock, spyOn, test } from "bun:test";
 import { randomBytes } from "node:crypto";
 import { rehearse } from "../../../src/app/warm-up/rehearsal.ts";
 import { ScratchClients } from "../../../src/app/warm-up/scratch-clients.ts";
 import { SystemClock, sleep, type Timer } from "../../../src/base/clock.ts";
+import { AnonymousFiles } from "../../../src/base/disk/anonymous-files.ts";
+import { DiskError } from "../../../src/base/errors.ts";
+import { lookAtPassing, watchPassing } from "../../../src/base/memory/passing-buffer.ts";
 import { SystemProcessMemory } from "../../../src/base/memory/process-memory.ts";
 import { SystemHost } from "../../../src/base/process/host.ts";
 import type { ClusterMode } from "../../../src/cluster/coordination/documents.ts";
@@ -27,9 +30,19 @@ class ListingClock extends SystemClock {
   }
 }
 
-function openCount(): number {
+function openCount(kinds = /dkv-scratch|socket:/g): number {
   const links = Bun.spawnSync(["ls", "-l", `/proc/${process.pid}/fd`]).stdout.toString();
-  return links.match(/dkv-scratch|socket:/g)?.length ?? 0;
+  return links.match(kinds)?.length ?? 0;
+}
+
+function sharedParts() {
+  return {
+    clock: new ListingClock(),
+    config: Config.load({ argv: ["--appendfsync", "always"], environment: {} }),
+    host: new SystemHost(),
+    processMemory: new SystemProcessMemory(),
+    random: randomBytes,
+  };
 }
 
 /** Returns the servers that have had clients, once nothing is left of them. */
@@ -37,14 +50,10 @@ async function rehearseRounds(mode: ClusterMode, roundCount: number) {
   using listen = spyOn(Bun, "listen");
   using connect = spyOn(ScratchClients.prototype, "connect");
   using exchange = spyOn(ScratchClients.prototype, "exchange");
-  const clock = new ListingClock();
-  const shared = {
-    clock,
-    config: Config.load({ argv: ["--appendfsync", "always"], environment: {} }),
-    host: new SystemHost(),
-    processMemory: new SystemProcessMemory(),
-    random: randomBytes,
-  };
+  const shared = sharedParts();
+  const { clock } = shared;
+  const realKeeper = mock();
+  watchPassing(realKeeper);
   const before = openCount();
   const mayContinue = async () => {
     await sleep(clock, 1);
@@ -57,6 +66,10 @@ async function rehearseRounds(mode: ClusterMode, roundCount: number) {
     () => [...clock.running].map(({ stack }) => stack).join("\n"),
   );
   expect(listen).not.toHaveBeenCalled();
+  realKeeper.mockClear();
+  lookAtPassing();
+  watchPassing(undefined);
+  expect(realKeeper).toHaveBeenCalled();
   return connect.mock.calls.map(([server]) => server);
 }
 
@@ -71,4 +84,30 @@ test.each(["plain", "sharded"] as const)(
 
 test.each([0, 1])("a rehearsal that ends after %d rounds leaves nothing", async (count) => {
   expect(new Set(await rehearseRounds("plain", count)).size).toBe(2 * count);
+});
+
+function refuseFile(path: string): never {
+  throw new DiskError("too many open files", { path });
+}
+
+test("a scratch node that cannot start leaves no timer", async () => {
+  using _open = spyOn(AnonymousFiles.prototype, "open").mockImplementation(refuseFile);
+  const shared = sharedParts();
+  await expect(rehearse(shared, async () => true, "plain")).rejects.toThrow("too many");
+  expect(shared.clock.running.size).toBe(0);
+});
+
+test("a scratch set that gets no more files closes its sockets", async () => {
+  using open = spyOn(AnonymousFiles.prototype, "open");
+  using exchange = spyOn(ScratchClients.prototype, "exchange");
+  const shared = sharedParts();
+  const before = openCount(/socket:/g);
+  const mayContinue = async () => {
+    await sleep(shared.clock, 1);
+    if (exchange.mock.calls.length === 0) return true;
+    open.mockImplementation(refuseFile);
+    return false;
+  };
+  await expect(rehearse(shared, mayContinue, "plain")).rejects.toThrow("too many");
+  await until("no socket is left", async () => openCount(/socket:/g) <= before);
 });
