@@ -1,5 +1,6 @@
 /** The driver of a core: what it does with a log that waits, with long batches, with syncs of another generation. */
 import { describe, expect, spyOn, test } from "bun:test";
+import type { Clock } from "../../../src/base/clock.ts";
 import { replicaSetDocument } from "../../../src/cluster/coordination/documents.ts";
 import { setPath } from "../../../src/cluster/coordination/paths.ts";
 import type {
@@ -14,6 +15,7 @@ import type { Append, Message } from "../../../src/cluster/replication/message.t
 import { DEFAULT_REPLICATION_OPTIONS } from "../../../src/cluster/replication/options.ts";
 import { FRAME_HEADER_BYTES, sealFrame } from "../../../src/wal/frame.ts";
 import { Arena } from "../../../src/wal/segment.ts";
+import { NodeClock } from "../../sim/node-clock.ts";
 import { CoordinatedWorld } from "../node/coordinated-world.ts";
 
 const SET = "5".repeat(40);
@@ -541,3 +543,13 @@ function firstAppend(): Append {
     ...{ sendTime: 1, leaseMs: 1000, isQuorate: true },
   };
 }
+
+test("a member's timer rests only while it hears its writer", () => {
+  using every = spyOn(NodeClock.prototype as Clock, "every");
+  const world = replica();
+  const mayRest = every.mock.calls.find((call) => call[2] !== undefined)![2]!;
+  world.append(1, 1, { commit: 1, sequence: 2 });
+  expect(mayRest()).toBe(true);
+  world.pass(DEFAULT_REPLICATION_OPTIONS.suspicionMs);
+  expect(mayRest()).toBe(false);
+});

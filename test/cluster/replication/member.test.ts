@@ -676,6 +676,17 @@ test("a replica is calm only while it hears a writer with its quorum, and no tim
   }
 });
 
+test("a writer is not calm while its change of the members is open", () => {
+  const a = serving();
+  a.receive("c", ack(5), 10);
+  let hasProposed = false;
+  for (let nowMs = 100; !hasProposed && nowMs < 10_000; nowMs += 100) {
+    expect(a.member.isCalm(nowMs)).toBe(true);
+    hasProposed = typesOf(a.receive("b", ack(5), nowMs)).includes("write-document");
+  }
+  expect([hasProposed, a.member.isCalm(10_000)]).toEqual([true, false]);
+});
+
 test("a writer is calm while all peers follow it, and sends its heartbeats before it rests", () => {
   const a = serving();
   expect(a.member.isCalm(10)).toBe(false);

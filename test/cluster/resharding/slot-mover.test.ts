@@ -320,3 +320,19 @@ test.each([
   await coordinator.close();
   await fixture.close();
 });
+
+test.each([
+  [[], true],
+  [[LEAVING], false],
+])("with the moves %p the mover's timer may rest: %p", async (moves, mayRest) => {
+  using every = spyOn(SystemClock.prototype, "every");
+  const fixture = await StoreFixture.open();
+  const { mover, coordinator } = await moverOf(fixture.store, moves);
+  mover.serve();
+  while ([...mover.sources].length < moves.length) await Bun.sleep(1);
+  const answers = every.mock.calls.flatMap((call) => call[2]?.() ?? []);
+  mover.stop();
+  await coordinator.close();
+  await fixture.close();
+  expect(answers).toEqual([mayRest]);
+});

@@ -1,7 +1,9 @@
 /** Counts the work of commands whose data is only in tables. */
 import { expect, spyOn, test } from "bun:test";
+import { CHUNK_BYTES } from "../../../src/base/record/record.ts";
 import { BlockBuffer } from "../../../src/lsm/keys/block-buffer.ts";
 import { Lsm } from "../../../src/lsm/lsm.ts";
+import { Values } from "../../../src/store/types/strings/values.ts";
 import { imageOf, StartingNode } from "../../migration/load/starting-node.ts";
 import { until } from "../../support/dkv-cluster.ts";
 import { RawConnection } from "../../support/raw-connection.ts";
@@ -48,4 +50,22 @@ test("the pages of a scan share their buffers for blocks", async () => {
   using copies = spyOn(BlockBuffer.prototype, "set");
   await node.ask(...times(100, () => "SCAN 0"));
   expect(new Set(copies.mock.contexts).size).toBeWithin(1, 100);
+});
+
+test("BITCOUNT and BITPOS without a job find each chunk of a string in tables", async () => {
+  const bits = [0, 1, 2, 3].map((chunk) => (chunk + 1) * CHUNK_BYTES * 8 - 1);
+  await using node = await coldNode(bits.map((bit) => `SETBIT bitmap ${bit} 1`));
+  const { borrow } = Values.prototype;
+  // The lookup of a chunk may reuse the block of the key's own record.
+  using _reuse = spyOn(Values.prototype, "borrow").mockImplementation(function (
+    this: Values,
+    found,
+    range,
+  ) {
+    const bytes = borrow.call(this, found, range);
+    found.bytes = Buffer.alloc(found.bytes.length, 0xff);
+    return bytes;
+  });
+  expect(await node.ask("BITCOUNT bitmap")).toEqual(bits.length);
+  expect(await node.ask(`BITPOS bitmap 1 ${CHUNK_BYTES}`)).toEqual(bits[1]!);
 });
