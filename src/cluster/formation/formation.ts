@@ -47,9 +47,9 @@ import { LEARNERS_MAX } from "../replication/membership.ts";
 import type { NodeLife } from "../replication/quorum.ts";
 import {
   crowdsMachine,
+  firstFittingSet,
   firstSets,
   hasVacancy,
-  lacksMachineOf,
   nextSet,
   type PresentNode,
   type SetShape,
@@ -59,6 +59,7 @@ import {
   sparesOf,
   usefulNodes,
 } from "./placement.ts";
+import { awaitedMemberOf } from "./restored-set.ts";
 import { countSets, fateOfSet, readCluster } from "./retired-set.ts";
 import { SpreadWait, type SpreadWaitOptions } from "./spread-wait.ts";
 import type { TopologyReader } from "./topology-reader.ts";
@@ -109,6 +110,8 @@ const LOOK_MS = 1000;
 const LACK_MS = 5000;
 /** A spare leaves a set to one in a better place for this long. */
 const YIELD_MS = 10_000;
+/** Spares on shared machines wait this much longer for a node that is to bring a restored set's data. */
+const RESTORED_MS = 60_000;
 /** Each time that this passes without a new set, twice as many spares try to form it. */
 const TURN_MS = 1000;
 /** A node that reads less does not write the cluster's document when it joins a set. */
@@ -131,6 +134,9 @@ export class Formation {
   #invitedTo: string | undefined = undefined;
   /** The sets that lack nodes, and since when. */
   #lacking: ReadonlyMap<string, number> = new Map();
+  /** The nodes that have been present while sets lack nodes, and when the last one arrived. */
+  readonly #arrived = new Set<string>();
+  #arrivedMs = 0;
   /** Since when a set could be formed beside so many others. */
   #formable: { readonly setCount: number; readonly sinceMs: number } | undefined = undefined;
 
@@ -261,14 +267,32 @@ export class Formation {
     const nowMs = clock.monotonicMs();
     const since = (id: string) => this.#lacking.get(id) ?? nowMs;
     this.#lacking = new Map(needy.map(({ id }) => [id, since(id)]));
+    const completeMs = shape.sharesMachines ? this.#completeMs(needy, present, nowMs) : -Infinity;
+    const waitedMs = ({ id }: ReplicaSetDocument) => nowMs - Math.max(since(id), completeMs);
     const due = needy.filter(
-      (set) => nowMs - since(set.id) >= LACK_MS || (topology.isPlain && hasVacancy(set)),
+      (set) => waitedMs(set) >= LACK_MS || (topology.isPlain && hasVacancy(set)),
     );
-    const isOverdue = ({ id }: ReplicaSetDocument) => nowMs - since(id) >= LACK_MS + YIELD_MS;
-    const found = setsToJoin(node.nodeId, due, { sets, present }, isOverdue).find(
-      (set) => !shape.sharesMachines || lacksMachineOf(node.nodeId, set, present),
-    );
+    const isOverdue = (set: ReplicaSetDocument) => waitedMs(set) >= LACK_MS + YIELD_MS;
+    const open = setsToJoin(node.nodeId, due, { sets, present }, isOverdue);
+    const found = shape.sharesMachines
+      ? firstFittingSet(node.nodeId, open, needy, { sets, present })
+      : open[0];
     return found ?? (needy.length > 0 ? "wait" : undefined);
+  }
+
+  /** Returns the time from which all nodes are taken to be there. Machines start in turn, and firstFittingSet has to know the last one. */
+  #completeMs(
+    needy: readonly ReplicaSetDocument[],
+    present: readonly PresentNode[],
+    nowMs: number,
+  ): number {
+    if (needy.length === 0) this.#arrived.clear();
+    const countBefore = this.#arrived.size;
+    for (const { nodeId } of present) this.#arrived.add(nodeId);
+    if (this.#arrived.size > countBefore) this.#arrivedMs = nowMs;
+    const awaited = needy.flatMap((set) => awaitedMemberOf(set) ?? []);
+    const isAwaiting = awaited.some(({ nodeId }) => !this.#arrived.has(nodeId));
+    return this.#arrivedMs + (isAwaiting ? RESTORED_MS : 0);
   }
 
   /** No mark appears while the document of a sharded cluster stays. */

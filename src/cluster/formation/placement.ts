@@ -252,6 +252,69 @@ export function lacksMachineOf(
   return beside.length < copiesOnMachineMax(set);
 }
 
+/**
+ * Returns the first set of `open` that a spare on a shared machine may join, and that leaves the other spares as many places as any.
+ * Otherwise the last spares may be on machines that the last set has already.
+ */
+export function firstFittingSet(
+  nodeId: string,
+  open: readonly ReplicaSetDocument[],
+  needy: readonly ReplicaSetDocument[],
+  cluster: {
+    readonly sets: readonly ReplicaSetDocument[];
+    readonly present: readonly PresentNode[];
+  },
+): ReplicaSetDocument | undefined {
+  const { sets, present } = cluster;
+  const placesOf = placesAmong(present);
+  const machinesOf = (nodes: readonly Pick<NodeLife, "nodeId">[]) =>
+    placesOf(nodes).map((place) => domainOf(place, "machine")!);
+  const own = machinesOf([{ nodeId }]);
+  const others = machinesOf(sparesOf(sets, present).filter((it) => it.nodeId !== nodeId));
+  const seatsWith = (joined?: ReplicaSetDocument) =>
+    needy.map((set) => ({
+      set,
+      taken: [...machinesOf([...set.members, ...set.learners]), ...(set === joined ? own : [])],
+      added: [],
+    }));
+  let most: number | undefined;
+  return open.find((set) => {
+    if (!lacksMachineOf(nodeId, set, present)) return false;
+    most ??= seatSpares([...own, ...others], seatsWith());
+    return 1 + seatSpares(others, seatsWith(set)) >= most;
+  });
+}
+
+/** The machines of a set's present nodes, and of the spares that a plan gives it. */
+interface Seats {
+  readonly set: ReplicaSetDocument;
+  readonly taken: readonly string[];
+  readonly added: string[];
+}
+
+/** Seats as many spares as can be, by their machines, and returns their number. A spare takes the seat of one that can move on. */
+function seatSpares(spares: readonly string[], sets: readonly Seats[]): number {
+  const seat = (machine: string, tried: Set<string>): boolean => {
+    if (tried.has(machine)) return false;
+    tried.add(machine);
+    const lacking = sets.filter(
+      ({ set, taken, added }) =>
+        [...taken, ...added].filter((it) => it === machine).length < copiesOnMachineMax(set),
+    );
+    const free = lacking.find((it) => it.taken.length + it.added.length < it.set.replicationFactor);
+    free?.added.push(machine);
+    return (
+      free !== undefined ||
+      lacking.some(({ added }) => {
+        const at = added.findIndex((other) => seat(other, tried));
+        if (at >= 0) added[at] = machine;
+        return at >= 0;
+      })
+    );
+  };
+  return spares.filter((machine) => seat(machine, new Set())).length;
+}
+
 /** Returns true if the nodes are in so many zones that a set can survive the loss of one. */
 export function hasEnoughZones(present: readonly PresentNode[]): boolean {
   const places = present.map(({ place }) => place);

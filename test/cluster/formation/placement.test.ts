@@ -1,12 +1,16 @@
 /** Copies are spread over zones and machines: by the pure functions, and by nodes that arrive one after the other. */
 import { describe, expect, test } from "bun:test";
 import { domainOf, type NodePlace, risksOf } from "../../../src/base/slots/failure-domains.ts";
-import type { ReplicaSetDocument } from "../../../src/cluster/coordination/documents.ts";
+import {
+  type ReplicaSetDocument,
+  replicaSetDocument,
+} from "../../../src/cluster/coordination/documents.ts";
 import { childrenOf } from "../../../src/cluster/coordination/memory-tree.ts";
-import { NODES_PATH } from "../../../src/cluster/coordination/paths.ts";
+import { NODES_PATH, setPath } from "../../../src/cluster/coordination/paths.ts";
 import { placeChanges, placesOf } from "../../../src/cluster/coordination/places.ts";
 import { forgetNode } from "../../../src/cluster/formation/forget-node.ts";
 import {
+  firstFittingSet,
   firstSets,
   hasCrowdedSet,
   lacksMachineOf,
@@ -197,6 +201,50 @@ describe("nodes that share machines on purpose", () => {
     expect(lacksMachineOf(nodeId, set, nodes)).toBe(true);
     expect(lacksMachineOf(nodeId, { ...set, learners: [nodes[1]!] }, nodes)).toBe(false);
     expect(lacksMachineOf(nodeId, { ...set, epoch: 1 }, nodes.slice(1))).toBe(false);
+  });
+
+  // Capitals bring the data of a set. A comma is a pause of 2 s.
+  test.each([
+    "WWWXxxyyyzzz",
+    "WWWXzzzyyyxx",
+    "WWWX,xx,,yyy,,zzz",
+    "xxyyyzzz,W,,,,W,,,,W,,,,X",
+    "zzzyyyxx,W,,,,W,,,,W,,,,X",
+  ])("fill all restored sets of four machines, whose nodes start as %s", (order) => {
+    const world = new FormingWorld(SEED);
+    const shape = { ...shapeOf(1), sharesMachines: true };
+    const session = world.ensemble.openSession(1e9, () => undefined);
+    const setIds = [...order.replaceAll(",", "")].map((letter, at) => {
+      if (letter === letter.toLowerCase()) return "";
+      const set = newSet(
+        nodeIdOf(100 + at),
+        [{ nodeId: nodeIdOf(at + 1), incarnation: 1 }],
+        [],
+        shape,
+      );
+      const data = replicaSetDocument.encode({ ...set, epoch: 1 });
+      world.ensemble.commit(
+        [{ kind: "create", path: setPath(set.id), data, lifetime: "durable" }],
+        session,
+      );
+      return set.id;
+    });
+    for (const letter of order) {
+      world.place = { zone: "", machine: letter.toLowerCase() };
+      if (letter === ",") world.pass(2000);
+      else world.add(shape, setIds[world.nodes.length]);
+    }
+    expect(world.sets.flatMap(({ learners }) => learners)).toEqual([]);
+    world.until("all are in sets", () => world.placed === setIds.length);
+  });
+
+  test("leave a set to the spare that fits no other one", () => {
+    const nodes = nodesAt(onMachines("wxwyzy"));
+    const sets = [0, 2].map((at) => newSet(`${at}`, nodes.slice(at, at + 2), [], shapeOf(1)));
+    const choices = nodes
+      .slice(4)
+      .map(({ nodeId }) => firstFittingSet(nodeId, sets, sets, { sets, present: nodes }));
+    expect(choices).toEqual([sets[1], sets[0]]);
   });
 
   test("join no set that has their machine", () => {
