@@ -144,7 +144,7 @@ export function stepsAfterInit(plan: SetupPlan, command: string): string {
   const zookeeperPorts = `; ${PORTS.zookeeper}, ${PORTS.quorum}, ${PORTS.election} (ZooKeeper)`;
   const notes = [
     sets > 1 &&
-      `The cluster is sharded: applications need a gateway or a cluster client, and a common {tag} for the keys of one command.\nEach machine runs dkv@1 to dkv@${sets}. Prometheus needs each of their ports as a target.`,
+      `The cluster is sharded: applications need a gateway or a cluster client, and a common {tag} for the keys of one command.\nEach machine runs dkv@1 to dkv@${sets}. Prometheus needs each of their ports as a target.\nTheir data is in ${PLACES.data}, data-2 and so on: mount the disk at ${PLACES.home}, or set dir in dkv.conf and in each further node's file.`,
     plan.backupTo === undefined && "There is no backup yet: set backup-to in each dkv.conf.",
     tls &&
       zookeeper !== undefined &&
