@@ -49,7 +49,12 @@ export function toolEnvironment({
       indexEntries(indexes, Math.floor(environment.clock.wallMs()), meet);
     },
     checkMachine: async (folder, system) =>
-      (await import("./machine/check-machine.ts")).checkMachine(folder, system, environment.clock),
+      (await import("./machine/check-machine.ts")).checkMachine(
+        folder,
+        system,
+        environment.clock,
+        environment.fileSystem,
+      ),
     checkZooCfg: async (path, content) =>
       (await import("./machine/zookeeper-settings.ts")).checkZooCfg(path, content, environment),
     runRescueStep: async (request, scratch) =>

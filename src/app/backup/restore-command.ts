@@ -54,6 +54,7 @@ import {
   readFixedRestore,
   restoreFixedSet,
   setNumberOf,
+  shapeOf,
 } from "./fixed-restore.ts";
 import { ClusterRestore, doneText, recordedHistory } from "./restore-cluster.ts";
 import {
@@ -198,13 +199,14 @@ class RestoreRun {
       const { mode, momentMs, sets } = fixed.plan;
       const tableBytes = await bytesOfSets(parts.repository, fixed.plan);
       const laterHistories = await historiesAfter(parts.repository, history);
+      const { segmentBytes } = await shapeOf(parts.repository, fixed.plan);
       const lines = sets.map(
         ({ slots, replicationFactor }, at) =>
           `  set ${at + 1}: ${countText(slotCount(slots))} slots, replication-factor ${replicationFactor}, ${bytesText(tableBytes[at]!)} of tables\n`,
       );
       this.#environment.stdout.write(
         this.#flags.json === true
-          ? `${JSON.stringify({ ...fixed, tableBytes, laterHistories })}\n`
+          ? `${JSON.stringify({ ...fixed, tableBytes, laterHistories, segmentBytes })}\n`
           : `${mode} cluster at ${momentText(momentMs)}, from history ${history}\n${lines.join("")}`,
       );
     });

@@ -7,9 +7,12 @@
  */
 import { join } from "node:path";
 import type { Clock } from "../../base/clock.ts";
-import { StartupError } from "../../base/errors.ts";
+import type { FileSystem } from "../../base/disk/file-system.ts";
+import { DiskError, StartupError } from "../../base/errors.ts";
+import { UNLOGGED } from "../../base/logger.ts";
 import type { LocalSystem } from "../../base/process/local-system.ts";
 import { bytesText } from "../../base/text/figures.ts";
+import { readKept } from "../../cluster/orphan/kept-documents.ts";
 import { LOADED_BYTES_MIN, memoryLimitBytes, thisMachine } from "../../config/memory-limit.ts";
 import { WEIGHTS } from "../../health/rule.ts";
 import { GATEWAY_FILE, PLACES, targetOf } from "../../tools/setup/machine-files.ts";
@@ -47,9 +50,10 @@ export async function checkMachine(
   folder: string | undefined,
   system: LocalSystem,
   clock: Clock,
+  fileSystem: FileSystem,
 ): Promise<MachineReport> {
   try {
-    return await checkServices(folder, system, clock);
+    return await checkServices(folder, system, clock, fileSystem);
   } catch (cause) {
     if (!(cause instanceof Error && "syscall" in cause)) throw cause;
     throw new ToolError(cause.message, { cause, hint: "Check the path, or use sudo." });
@@ -60,6 +64,7 @@ async function checkServices(
   folder: string | undefined,
   system: LocalSystem,
   clock: Clock,
+  fileSystem: FileSystem,
 ): Promise<MachineReport> {
   const isGateway = system.exists(join(folder ?? PLACES.settings, GATEWAY_FILE));
   const service = await Service.find("dkv", system, isGateway ? "dkv-gateway" : "dkv");
@@ -79,7 +84,13 @@ async function checkServices(
   const { settings, ports } = checked[0]!;
   const zookeeper = machine.hasZookeeper ? [await checkZookeeper(machine, ports && settings)] : [];
   const reports = [...checked, ...zookeeper];
+  // A directory that has failed its check may hang.
+  const sound = checked.flatMap((it) =>
+    isGateway || it.findings.some(endsStart) ? [] : (it.settings ?? []),
+  );
+  const segmentBytes = Math.max(0, ...sound.map((it) => segmentBytesOf(it, fileSystem)));
   const all = [
+    ...sound.flatMap((it) => it.checkSegments(segmentBytes)),
     ...reports.flatMap(({ findings }) => findings),
     ...checkMemory(checked.flatMap((each) => each.settings ?? [])),
     ...checkPorts(
@@ -94,6 +105,17 @@ async function checkServices(
   const host = settings.config.get("cluster-announce-ip");
   const directories = checked.flatMap((each) => each.settings?.fileOf("dir")?.path ?? []);
   return { findings, host, directories };
+}
+
+/** Returns the size in the cluster whose data the node has; 0 if that is not known. */
+function segmentBytesOf({ config }: DkvSettings, fileSystem: FileSystem): number {
+  try {
+    const kept = readKept({ fileSystem, directory: config.get("dir"), logger: UNLOGGED });
+    return kept?.cluster.segmentBytes ?? 0;
+  } catch (error) {
+    if (!(error instanceof DiskError)) throw error;
+    return 0;
+  }
 }
 
 /** Each node would start, and the kernel would end some under load. */

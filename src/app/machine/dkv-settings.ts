@@ -4,6 +4,7 @@ import { readTextFile } from "../../base/disk/text-file.ts";
 import { StartupError } from "../../base/errors.ts";
 import { UNLOGGED } from "../../base/logger.ts";
 import { SystemHost } from "../../base/process/host.ts";
+import { segmentBytesMaxOf } from "../../cluster/node/join-cluster.ts";
 import { lookUp } from "../../config/catalogue.ts";
 import { Config } from "../../config/config.ts";
 import type { DirectiveName } from "../../config/directives.ts";
@@ -19,6 +20,7 @@ import {
 } from "../../tools/setup/machine-findings.ts";
 import { configureGateway } from "../gateway/gateway-config.ts";
 import { clusterSettings, linkSettings, peerTlsOf } from "../node/cluster-settings.ts";
+import { divideMemory } from "../node/memory-plan.ts";
 import { openRing } from "../node/multiplexing.ts";
 import { zookeeperTls } from "../node/open-coordinator.ts";
 import { TlsSetup } from "../node/tls-setup.ts";
@@ -26,6 +28,7 @@ import { backupPlace } from "../shared/backup-options.ts";
 import { checkExpiry, checkTrust } from "./certificate-trust.ts";
 import type { Machine, Named, NamedFile, NamedPort } from "./machine.ts";
 
+const MIB = 2 ** 20;
 /** The server reads the files of all other directives with a path. */
 const WRITTEN: readonly string[] = ["dir", "logfile", "unixsocket", "pidfile", "backup-to"];
 const SECRET_FILE = /key-file|secret-file|credentials-file|aclfile/;
@@ -205,6 +208,23 @@ export class DkvSettings {
       ...steps.flatMap((step) => this.attempt("settings-refused", step)),
       ...(tls.length > 0 ? tls.slice(0, 1) : [...this.#checkTrust(), ...this.#checkExpiry(used)]),
       ...config.warnings.map((text) => machineFinding("setting-ignored", text, remedy)),
+    ];
+  }
+
+  /** A cluster keeps the size of its log segments for good, and a node with too little memory for them does not start. */
+  checkSegments(segmentBytes: number): MachineFinding[] {
+    const { memoryBytes } = this.config;
+    const plan = divideMemory(this.config);
+    if (segmentBytes <= segmentBytesMaxOf(plan)) return [];
+    const neededBytes =
+      (memoryBytes * segmentBytes) / segmentBytesMaxOf({ ...plan, segmentBytes: 0 });
+    const { place } = this.named(this.config.get("maxmemory") > 0 ? "maxmemory" : "machine-nodes");
+    return [
+      machineFinding(
+        "settings-refused",
+        `${place}: the cluster's log segments need maxmemory ${Math.ceil(Math.round(neededBytes) / MIB)}mb, and a node would have ${Math.floor(memoryBytes / MIB)}mb`,
+        "Raise maxmemory, or choose fewer sets.",
+      ),
     ];
   }
 

@@ -18,6 +18,7 @@ import type { DirectiveName } from "../../config/directives.ts";
 import { toVariable } from "../../config/sources.ts";
 import type { RescueReply, RescueRequest } from "../../tools/apply/machine/machine-rescue.ts";
 import { PLACES } from "../../tools/setup/machine-files.ts";
+import { findingText } from "../../tools/setup/machine-findings.ts";
 import { nodesAt, SINGLE_NODE } from "../../tools/setup/machine-nodes.ts";
 import type { SetupEnvironment } from "../../tools/setup/setup-commands.ts";
 import { ToolError } from "../../tools/tool-error.ts";
@@ -100,9 +101,13 @@ class RescueStep {
         return await enterFetchedSet(fileSystem, directory);
       case "plan": {
         const { options, zone } = task.wish;
-        return JSON.parse(
+        const plan = JSON.parse(
           await this.#restore(["--dry-run", "--json", "--no-hold", ...options], zone),
         );
+        const [finding] = this.#settings.checkSegments(plan.segmentBytes);
+        if (finding === undefined) return plan;
+        const folder = `${join(this.#scratch, "folder")}/`;
+        throw new ToolError(findingText(finding).replace(folder, ""));
       }
       case "found":
         return await this.#restore([

@@ -53,7 +53,7 @@ import { Candidacy, type WriterPreference } from "./candidacy.ts";
 import { openOrSetAside } from "./damaged-start.ts";
 import { DatabaseCount, type DatabaseSetting } from "./database-count.ts";
 import { ForkedLog } from "./forked-log.ts";
-import { type JoinedCluster, joinCluster, markAsCopy } from "./join-cluster.ts";
+import { type JoinedCluster, joinCluster, markAsCopy, segmentBytesMaxOf } from "./join-cluster.ts";
 import { ModeChange } from "./mode-change.ts";
 import { ModeFollower } from "./mode-follower.ts";
 import { OperatorCommands } from "./operator-commands.ts";
@@ -284,8 +284,7 @@ export class ClusterNode {
       founderLog: options.founderLog,
       configuredUsers: options.configuredUsers,
       segmentBytes: options.store.segmentBytes,
-      // A store has at least three segments, so the pool may exceed its share by half, which is bearable.
-      segmentBytesMax: Math.max(options.store.segmentBytes, options.store.segmentPoolBytes / 2),
+      segmentBytesMax: segmentBytesMaxOf(options.store),
     });
     let node: ClusterNode | undefined;
     const onCommitted = (): void => {

@@ -257,6 +257,14 @@ function requireSlotHash({ slotHash = "crc32" }: JoinOptions, cluster: ClusterDo
   );
 }
 
+/** A store has at least three segments, so the pool may exceed its share by half, which is bearable. */
+export function segmentBytesMaxOf(plan: {
+  readonly segmentBytes: number;
+  readonly segmentPoolBytes: number;
+}): number {
+  return Math.max(plan.segmentBytes, plan.segmentPoolBytes / 2);
+}
+
 function requireMemory({ segmentBytesMax }: JoinOptions, segmentBytes: number): void {
   if (segmentBytes <= segmentBytesMax) return;
   throw new StartupError(

@@ -102,6 +102,16 @@ test("the second key opens a backup, as the folder's and as a source's", async (
   expect(both.plan.history).toBe(plan.history);
 });
 
+test("no restore is planned for a node that is too small for the backup's log segments", async () => {
+  const { rescue, system } = machineWith("backup-to /var/backups/main\nmaxmemory 799mb", KEY);
+  const repository = system.pathOf("/var/backups/main");
+  fs.mkdirSync(repository, { recursive: true });
+  await backUp("large", "--backup-to", repository, "--engine-segment-bytes", "64mb");
+  await expect(rescue.planRestore(NEWEST)).rejects.toThrow(
+    /^db1: dkv.conf:4: .* need maxmemory 800mb, and a node would have 799mb/,
+  );
+});
+
 test.skipIf(whyNoMoto() !== "")(
   "staging only reads the source's bucket, with the source's keys",
   async () => {

@@ -4,6 +4,7 @@ import * as fs from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { clusterSettings } from "../../../src/app/node/cluster-settings.ts";
+import { checksumText } from "../../../src/base/bytes/checksum.ts";
 import { LocalSystem } from "../../../src/base/process/local-system.ts";
 import { Config } from "../../../src/config/config.ts";
 import { memoryLimitBytes, thisMachine } from "../../../src/config/memory-limit.ts";
@@ -45,7 +46,8 @@ function filesOf(folder: string): Record<string, string> {
 
 describe("cluster init --sets", () => {
   test("gives each node its own ports and directory, and a part of the memory", async () => {
-    expect(await init(...HOSTS, "--sets", "2")).toEqual(ending(0, "8080-8081"));
+    const outcome = await init(...HOSTS, "--sets", "2");
+    for (const part of ["8080-8081", "data-2"]) expect(outcome).toEqual(ending(0, part));
     const view = { read: () => undefined, totalBytes: 10 * 2 ** 30 };
     for (const [at, dir] of ["data", "data-2"].entries()) {
       const config = Config.load({
@@ -74,6 +76,19 @@ describe("cluster init --sets", () => {
     const bytes = Math.floor(0.6 * memoryLimitBytes(thisMachine()));
     fs.appendFileSync(ownFile("dkv.conf"), `maxmemory ${bytes}\n`);
     expect(await install()).toEqual(ending(2, "the 2 nodes need"));
+  });
+
+  test("finds nodes that are too small for the log segments of their cluster", async () => {
+    await init(...HOSTS, "--sets", "2");
+    const content = { cluster: { segmentBytes: 16 * 2 ** 20 } };
+    const checksum = checksumText(JSON.stringify(content));
+    machine.put("/var/lib/dkv/data/DOCUMENTS", JSON.stringify({ format: 1, content, checksum }));
+    const checkWith = (file: string, size: string) => {
+      fs.appendFileSync(ownFile(file), `maxmemory ${size}\n`);
+      return cluster(machine, "check", "--local", join(out, HOSTS[1]!));
+    };
+    expect((await checkWith("dkv.conf", "200mb")).text).not.toContain("segments");
+    expect(await checkWith("node-2.conf", "199mb")).toEqual(ending(1, "need maxmemory 200mb"));
   });
 
   test("has each node checked, installed and bundled", async () => {
