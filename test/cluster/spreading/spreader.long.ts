@@ -45,9 +45,13 @@ class SharedCluster extends LargeCluster {
   }
 
   reboot(name: string): void {
-    for (const each of this.on(name)) this.switchOff(each);
+    this.restart(this.on(name));
+  }
+
+  restart(machines: readonly Machine[]): void {
+    for (const each of machines) this.switchOff(each);
     this.runFor(8000);
-    for (const each of this.on(name)) each.process.boot();
+    for (const each of machines) each.process.boot();
     this.runUntil("all sets serve", () => this.isServedBy(SETS));
   }
 
@@ -73,6 +77,18 @@ test("a new cluster begins even, and a machine gets its share back with the fewe
   cluster.untilEven();
   cluster.expectCalm(steadyMs + ROUND_MS);
   expect(cluster.handoverCount).toBe(lacking.length);
+  const { nodes } = cluster.writers[0]!.node!.topology.value.layout;
+  expect([...nodes.values()].filter(({ isRelieved }) => isRelieved)).toEqual([]);
+});
+
+test("a writer stays while the third member of its set has just restarted", () => {
+  const cluster = new SharedCluster();
+  cluster.reboot("a");
+  cluster.runFor(steadyMs / 2);
+  const { writers } = cluster;
+  cluster.restart([...cluster.on("b"), ...cluster.on("c")].filter((it) => !writers.includes(it)));
+  cluster.expectCalm(steadyMs - turnMs);
+  cluster.untilEven();
 });
 
 test("a machine that fails every minute gets a writer only once", () => {

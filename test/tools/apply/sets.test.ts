@@ -94,6 +94,16 @@ test("--sets keeps the sum of the memory that the nodes' own files give", async 
   expect(nodes.map((it) => it.settings.get("maxmemory"))).toEqual(["400mb", "800mb", "600mb"]);
 });
 
+test("--sets leaves spreading off, and puts each socket into its unit's own directory", async () => {
+  bench.set("cluster-spread-primaries", "no");
+  for (const number of [1, 2])
+    bench.edit(`db1/node-${number}.conf`, (text) => `${text}unixsocket /run/dkv-${number}/s\n`);
+  await apply({ sets: 3 });
+  const { settings } = readFolder(bench.path).machine("db1")!.nodes[2]!;
+  expect(settings.get("cluster-spread-primaries")).toBe("no");
+  expect(settings.get("unixsocket")).toBe("/run/dkv-3/s");
+});
+
 test("--sets passes over ports that the machine's nodes have", async () => {
   bench.edit("db1/node-2.conf", (text) => `${text}http-port 8082\n`);
   expect(await apply({ sets: 4, dryRun: true })).toMatch(/6382, 16382, 8083\n.*6383, 16383, 8084/);

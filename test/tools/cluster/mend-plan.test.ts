@@ -125,3 +125,8 @@ test("a set that drains keeps its writer", () => {
   cluster.layout.sets[0]!.isDraining = true;
   expect(planOf(cluster, false).steps.map(textOf)).toEqual(["handover b4 for a3"]);
 });
+
+test("no writer goes to a node without a zone, which may be in the same one", () => {
+  const zoneless = Object.fromEntries(["b1", "c2", "b4", "c5"].map((id) => [id, { zone: "" }]));
+  expect(planOf(clusterOf(["abc", "abc"], "", zoneless), false).steps).toEqual([]);
+});
