@@ -85,9 +85,10 @@ function planRestore(world: World, place: string, { options }: MomentWish): Rest
     replicationFactor: COPIES,
   }));
   const hasUsers = !options.includes("--no-users");
+  const mode = sets.length > 1 ? "sharded" : "plain";
   return {
     clusterId: crypto.getRandomValues(Buffer.alloc(20)).toString("hex"),
-    plan: { history: backup.history, momentMs: index, slotHash: "crc16", hasUsers, sets },
+    plan: { history: backup.history, mode, momentMs: index, slotHash: "crc16", hasUsers, sets },
     tableBytes: sets.map(() => index),
     laterHistories: all.slice(all.indexOf(backup) + 1).map(({ history }) => history),
   };

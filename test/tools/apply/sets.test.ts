@@ -293,6 +293,12 @@ test("--restore fetches the sets on different machines, and keeps each node's fo
   );
 });
 
+test("--restore says that the backup of a plain cluster fills only one set", async () => {
+  expect(await apply({ restore: true, dryRun: true })).not.toContain("stay spares");
+  bench.world.backups[BACKUP] = [{ ...bench.world.backups[BACKUP]![0]!, sets: 1 }];
+  expect(await apply({ restore: true, dryRun: true })).toContain("stay spares");
+});
+
 test("--source fills a staging cluster of several sets", async () => {
   bench = Bench.afterInit({ sets: 2, backupTo: "/var/backups/dkv/staging" });
   bench.world.backups = serving.world.backups;

@@ -317,6 +317,11 @@ function notesOf(context: Context, restore: RestorePlan): string[] {
   return [
     `This restores ${source?.place ?? nodes[0]!.settings.get("backup-to")} as it was at ${timeText(plan.momentMs)}, as a new cluster on ${hostsText(nodes)}.`,
     `History ${plan.history}: ${counted(plan.sets.length, "replica set")}, ${bytes > 0 ? `over ${bytesText(bytes)}, ` : ""}${plan.hasUsers ? "with" : "without"} stored users.`,
+    ...(plan["mode"] === "plain" && nodes.some(({ whole }) => whole.nodes.length > 1)
+      ? [
+          "The backup is of a plain cluster, so the further nodes stay spares. They form their sets after dkv cluster mode sharded.",
+        ]
+      : []),
     ...(used.length > 0
       ? [
           `THE PRESENT DATA of ${hostsText(used)} IS MOVED ASIDE, with all writes after that moment. Clients are disconnected at the switch, once the backup is fetched.`,
