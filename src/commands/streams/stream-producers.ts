@@ -171,6 +171,7 @@ function xcfgset(context: CommandContext): void {
 
 function xidmprecord(context: CommandContext): void {
   const { request, client, reply } = context;
+  request.materialize();
   const id = idArgument(request, 4, new StreamId());
   const naming = { producer: bytesAt(request, 2), name: bytesAt(request, 3) };
   if (naming.producer.length === 0) throw new CommandError("ERR producer ID must be non-empty");

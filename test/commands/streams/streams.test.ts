@@ -206,6 +206,7 @@ test("a feed's commands are taken as their source means them", async () => {
     "XCFGSET fed IDMP-DURATION 10",
     "XIDMPRECORD fed p i 1-0",
     `XIDMPRECORD fed p ${"i".repeat(2000)} 1-0`,
+    `XIDMPRECORD fed p ${"i".repeat(2 << 20)} 1-0`,
     "XGROUP CREATE fed g 0 ENTRIESREAD 0",
     claim("1-0", "FORCE JUSTID LASTID 1-0"),
     claim("2-0", "FORCE JUSTID LASTID 1-0"),
@@ -224,6 +225,6 @@ test("a feed's commands are taken as their source means them", async () => {
   expect(`${await ask("XINFO STREAM fed FULL")}`).toContain(
     "pending,1-0,c,4000000000000,1,3-0,c,4000000000000,1,4-0,,0,7,consumers",
   );
-  expect(await ask("INFO stats")).toContain("dropped_idmp_commands:1\r\n");
+  expect(await ask("INFO stats")).toContain("dropped_idmp_commands:2\r\n");
   expect(`${await ask("XINFO STREAM fed")}`).toMatch(/idmp-duration,10,.*iids-added,3,/);
 });
