@@ -11,7 +11,7 @@ import {
   VALKEY_9,
 } from "../../rdb/rdb-dialects.ts";
 import { footerOf, RdbWriter } from "../../rdb/rdb-writer.ts";
-import { atOnce, type Job, type Outlet, type Steps } from "../../store/jobs/job.ts";
+import type { Job, Outlet, Steps } from "../../store/jobs/job.ts";
 import { LONG_ELEMENTS } from "../../store/jobs/jobs.ts";
 import type { Store } from "../../store/store.ts";
 import { jobSteps } from "../shared/long-replies.ts";
@@ -64,7 +64,7 @@ function* payloadIn(store: Store, job: Job, facts: ValueFacts, dialect: RdbDiale
 }
 
 /** Returns the payloads of the keys that exist. A later run of the unit gets the same ones again, unless a key was written. */
-export function payloadsOf(context: CommandContext, keys: readonly Buffer[]): KeyPayload[] {
+export function* payloadsOf(context: CommandContext, keys: readonly Buffer[]): Steps<KeyPayload[]> {
   const { store } = context;
   function* steps(job: Job): Steps<Omit<KeyPayload, "ttl">[]> {
     const payloads = [];
@@ -89,13 +89,12 @@ export function payloadsOf(context: CommandContext, keys: readonly Buffer[]): Ke
     return payloads;
   }
   if (keys.length === 0) return [];
-  return atOnce(jobSteps(context, { sources: keys, size: LONG_ELEMENTS, steps })).map(
-    (payload) => ({
-      ...payload,
-      ttl:
-        payload.expiry === 0
-          ? 0
-          : Math.max(1, store.pipeline.time.toDuration(payload.expiry - store.nowMs)),
-    }),
-  );
+  const payloads = yield* jobSteps(context, { sources: keys, size: LONG_ELEMENTS, steps });
+  return payloads.map((payload) => ({
+    ...payload,
+    ttl:
+      payload.expiry === 0
+        ? 0
+        : Math.max(1, store.pipeline.time.toDuration(payload.expiry - store.nowMs)),
+  }));
 }

@@ -21,6 +21,7 @@ import {
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import type { MigrateTarget } from "../../execution/other-servers.ts";
 import { MIGRATE_OPTIONS } from "../../execution/table/command-keys.ts";
+import type { Steps } from "../../store/jobs/job.ts";
 import { Postponed } from "../../store/units/interrupt.ts";
 import { keyAt } from "../shared/long-replies.ts";
 import { payloadsOf } from "./migrate-payloads.ts";
@@ -90,11 +91,11 @@ function commandOf(context: CommandContext): MigrateCommand & { readonly copies:
   return { target, keys: [...keys.values()], space: store.space, copies, replaces };
 }
 
-function migrate(context: CommandContext): void {
+function* migrate(context: CommandContext): Steps {
   const { store, reply, client } = context;
   const command = commandOf(context);
   const migration = Migration.of(context, command);
-  const payloads = payloadsOf(context, command.keys);
+  const payloads = yield* payloadsOf(context, command.keys);
   // A COPY by itself has taken effect when it read the keys. The other commands of a transaction see this run's values.
   const isCopied = command.copies && migration.hasSent && client.transaction === undefined;
   if (!isCopied && migration.isDue(payloads)) {

@@ -111,6 +111,19 @@ test("a digest answers for one sample, and for the widest range", async () => {
   expect(Number(await ask("TDIGEST.QUANTILE k 0.3"))).toBeFinite();
 });
 
+test("a feed adds to a filter that has reached cf-max-expansions", async () => {
+  await ask("CF.INSERT k CAPACITY 4 ITEMS", ...items(200));
+  expect(await ask("CF.ADD k a")).toBe("-Maximum expansions reached");
+  expect((await askLines(dkv.port, "FEED OPEN f", "CF.ADD k a", "FEED CLOSE f"))[1]).toBe(1);
+});
+
+test("a long key gets no sketch with too many parts, also if these are all zeros", async () => {
+  const key = "k".repeat(60_000);
+  expect(await ask(`CF.RESERVE ${key} 1000000`)).toContain("key is too long");
+  await ask("CF.RESERVE k 1000000");
+  expect(await ask(`COPY k ${key}`)).toContain("key is too long");
+});
+
 test("a size beyond a limit is refused with that limit", async () => {
   for (const line of [
     "CMS.INITBYDIM k 1 4097",

@@ -2,6 +2,7 @@
 import { afterAll, beforeAll, beforeEach, expect, spyOn, test } from "bun:test";
 import { REDIS8_FORMAT } from "../../../src/base/record/formats.ts";
 import { Refusal } from "../../../src/base/reply-errors.ts";
+import { encodeShape } from "../../../src/base/vectors/set-shape.ts";
 import { crc64 } from "../../../src/rdb/crc64.ts";
 import { footerOf } from "../../../src/rdb/rdb-writer.ts";
 import { checkIndexes } from "../../../src/search/index/check-indexes.ts";
@@ -14,6 +15,7 @@ import { LONG_ELEMENTS } from "../../../src/store/jobs/jobs.ts";
 import type { VectorSet } from "../../../src/store/types/vector-sets/vector-set.ts";
 import { Log } from "../../../src/wal/log.ts";
 import { imageOf, StartingNode } from "../../migration/load/starting-node.ts";
+import { askLines } from "../../model/sketch-model.ts";
 import {
   blobOf,
   filterRequests,
@@ -165,6 +167,50 @@ test("a unit that is taken back leaves nothing in the cache of lists", async () 
   });
   expect(await undone.catch(({ message }) => message)).toBe("ERR undone");
   expect(await ask("VSIM k ELE 1099 COUNT 3")).toContain("1099");
+}, 120_000);
+
+test("a copy that gets the version of an undone set has its own names", async () => {
+  await ask("VADD a VALUES 1 1 kept");
+  const undone = withSet("a", (set) => {
+    const [shape, element] = [set.shape, set.element(0)];
+    storeOf().select(Buffer.from("b"), 0, 1);
+    set.open().create(shape);
+    set.append({ ...element, name: Buffer.from("undone") });
+    set.save();
+    throw new Refusal("ERR undone");
+  });
+  expect(await undone.catch(({ message }) => message)).toBe("ERR undone");
+  expect(await ask("COPY a b")).toBe(1);
+  expect(await ask("VRANGE b - +")).toEqual(["kept"]);
+});
+
+test("a set under a long key stops growing", async () => {
+  const line = `VADD ${"k".repeat(60_000)} VALUES 1 1`;
+  const replies = [];
+  for (const name of "abcde") replies.push(await ask(line, name, "SETATTR", "a".repeat(1 << 20)));
+  expect(replies).toEqual([1, 1, 1, 1, expect.stringContaining("key is too long")]);
+}, 120_000);
+
+test("VADD STORED refuses a matrix of another length", async () => {
+  const shape = encodeShape({ dimensions: 1, inputDimensions: 2, links: 16, quantization: 0 });
+  const add = (bytes: number) =>
+    ask("VADD k STORED", shape.toString("latin1") + "\0".repeat(bytes), "\0".repeat(16));
+  expect([await add(4), await add(8)]).toEqual(["-ERR invalid vector specification", 1]);
+});
+
+test("MIGRATE after a write builds the graph in slices", async () => {
+  await addAround(1500);
+  const target = await new StartingNode(imageOf({})).start();
+  using holds = spyOn(storeOf().held, "take");
+  const lines = ["MULTI", "VREM k 0", `MIGRATE 127.0.0.1 ${target.port} k 0 60000`, "EXEC"];
+  const replies = await askLines(dkv.port, ...lines);
+  const counts = [await ask("VCARD k"), ...(await askLines(target.port, "VCARD k"))];
+  await target.stop();
+  expect([replies.at(-1), counts]).toEqual([
+    [1, "OK"],
+    [0, 1499],
+  ]);
+  expect(holds).toHaveBeenCalled();
 }, 120_000);
 
 test("a set and its copy have caches of their own, and FILTER-EF ends a search", async () => {
