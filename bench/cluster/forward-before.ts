@@ -18,8 +18,13 @@ const RATIO_MAX = { direct: 1.02, forwarded: 1.1 };
 const KEYSPACE = 100_000;
 const VALUE_BYTES = 64;
 /** Requests of a round, for each command in flight, up to eight. */
-const ROUND_REQUESTS = 20_000;
-const WARM_ROUNDS = 2;
+const ROUND_REQUESTS = 4000;
+/** So many further rounds come first, and do not count. */
+const WARM_SHARE = 0.2;
+/** A flush that an earlier load has left would count for the next one. */
+const SETTLE_MS_MAX = 5000;
+/** The rounds of latency are this much longer and fewer. */
+const LATENCY_FACTOR = 5;
 const PACED = { kind: "mixed", users: 10_000, rate: 3000, connections: 20 } as const;
 
 interface Checkout {
@@ -55,7 +60,8 @@ async function alternate(
   measure: (checkout: Checkout, through: ServerProcess) => Promise<number[]>,
 ): Promise<Change[]> {
   const figures = new Map([run.before, run.now].map((each) => [each, [] as number[][]]));
-  for (let round = -Math.min(WARM_ROUNDS, run.rounds); round < run.rounds; round++)
+  for (const { owner } of figures.keys()) await owner.settle(SETTLE_MS_MAX * run.scale);
+  for (let round = -Math.ceil(run.rounds * WARM_SHARE); round < run.rounds; round++)
     for (const [checkout, own] of inTurn([...figures], round)) {
       run.progress.show(`${way} ${names[0]}`);
       const measured = await measure(checkout, way === "direct" ? checkout.owner : checkout.entry);
@@ -113,7 +119,7 @@ export async function compareBefore(
   for (const pipeline of run.pipelines.toSorted((a, b) => b - a))
     for (const test of ["set", "incr", "get"] as const)
       for (const way of WAYS) cells.push(...(await cpuOf(run, way, test, pipeline)));
-  cells.push(...(await latencies(run)));
+  cells.push(...(await latencies({ ...run, rounds: Math.ceil(run.rounds / LATENCY_FACTOR) })));
   run.progress.done();
   const quartile = (ratios: readonly number[], which: number) =>
     ratios[Math.round(((ratios.length - 1) * which) / 4)]!.toFixed(2);

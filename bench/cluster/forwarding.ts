@@ -262,8 +262,8 @@ async function againstBefore(
 }
 
 const FORWARD_SIZES = {
-  full: { rounds: 5, requests: 640_000, beforeRounds: 11, scale: 1 },
-  quick: { rounds: 3, requests: 320_000, beforeRounds: 5, scale: 1 },
+  full: { rounds: 5, requests: 640_000, beforeRounds: 55, scale: 1 },
+  quick: { rounds: 3, requests: 320_000, beforeRounds: 25, scale: 1 },
   smoke: { rounds: 1, requests: 32_000, beforeRounds: 1, scale: 0.05 },
 };
 
