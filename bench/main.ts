@@ -35,6 +35,7 @@ import { pubsubCommand } from "./pubsub/pubsub.ts";
 import { scanCommand } from "./scan.ts";
 import { scriptsCommand } from "./scripts/scripts.ts";
 import { searchCommand } from "./search.ts";
+import { sketchesCommand } from "./sketches.ts";
 import { startCommand } from "./start.ts";
 import { labelsCommand } from "./streams/labels.ts";
 import { longStreamCommand } from "./streams/long-stream.ts";
@@ -62,6 +63,7 @@ const COMMANDS = [
   seriesCommand,
   labelsCommand,
   bloomCommand,
+  sketchesCommand,
   jsonCommand,
   largeDocumentCommand,
   searchCommand,

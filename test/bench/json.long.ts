@@ -1,4 +1,4 @@
-/** The benchmarks of JSON, search and the disk in smoke size: they run, check their replies and save. Figures are not judged. */
+/** The benchmarks of JSON, search, sketches and the disk in smoke size: they run, check their replies and save. Figures are not judged. */
 import { expect, test } from "bun:test";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -9,7 +9,9 @@ const SMOKE_DEADLINE_MS = 300_000;
 const hasTools = Bun.which("redis-benchmark") !== null;
 if (!hasTools) console.log("skipped: these benchmarks need redis-benchmark");
 
-test.skipIf(!hasTools).each(["json", "large-document", "search", "vectors", "vector-sets", "disk"])(
+test
+  .skipIf(!hasTools)
+  .each(["json", "large-document", "search", "vectors", "vector-sets", "sketches", "disk"])(
   "bench %s --smoke measures each of its budgets",
   async (name) => {
     const directory = mkdtempSync(`${tmpdir()}/dkv-bench-test-`);
