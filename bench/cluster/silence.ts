@@ -28,7 +28,12 @@ const REST_MS = 1500;
 async function measure(group: DkvGroup, zookeeper: Zookeeper, mode: string): Promise<number> {
   const writer = await group.writer();
   const { port } = group.processes.find((each) => each !== writer)!;
-  const modes = await Promise.all(zookeeper.servers.map(modeOf));
+  let modes: unknown[] = [];
+  // A leader that was stopped keeps its mode for up to a tick after it continues.
+  await until("ZooKeeper has one leader and two followers", async () => {
+    modes = await Promise.all(zookeeper.servers.map(modeOf));
+    return modes.toSorted().join() === "follower,follower,leader";
+  });
   const server = zookeeper.servers[modes.indexOf(mode)];
   const answeredMs: number[] = [];
   const probe = async (): Promise<void> => {
