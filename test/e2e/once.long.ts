@@ -50,14 +50,17 @@ async function throughCrash<T>(
       );
     redis.disconnect();
   });
-  await until("the clients run", async () => hasPassed(0));
-  // Stopped first, so that it dies with commands of all connections.
-  writer.signal("SIGSTOP");
-  await replica.ask("PING");
-  await cluster.failOver();
-  const { length } = replies;
-  await until("the clients go on", async () => hasPassed(length));
-  isRunning = false;
+  try {
+    await until("the clients run", async () => hasPassed(0));
+    // Stopped first, so that it dies with commands of all connections.
+    writer.signal("SIGSTOP");
+    await replica.ask("PING");
+    await cluster.failOver();
+    const { length } = replies;
+    await until("the clients go on", async () => hasPassed(length));
+  } finally {
+    isRunning = false;
+  }
   await Promise.all(clients);
   expect(troubles).toEqual([]);
   expect(await countOf("cluster_forwards_settled")).toBeGreaterThan(settled);

@@ -1,4 +1,5 @@
 /** A plain cluster of three real processes, for tests that otherwise talk to a server by itself. */
+import { field } from "./cluster-view.ts";
 import { type ClusterProcess, DkvCluster, type GatewayProcess, until } from "./dkv-cluster.ts";
 
 const NODES = 3;
@@ -14,13 +15,15 @@ async function roleOf(node: ClusterProcess): Promise<readonly unknown[]> {
   return Array.isArray(reply) ? reply : [];
 }
 
-/** A new replica forwards the reads of READONLY clients until it has heard its writer, and has applied the writer's offset. */
+/**
+ * A new replica forwards the reads of READONLY clients until it has heard its writer, and has applied the writer's offset.
+ * The count of forwards cannot tell: other clients may be writing through the node.
+ */
 async function readsItself(node: ClusterProcess): Promise<boolean> {
-  const forwards = async () =>
-    /cluster_forwards:(\d+)/.exec(`${await node.ask("INFO", "everything")}`)![1];
-  const before = await forwards();
+  const reads = async () => Number(await field(node, "stats", "replica_reads_confirmed"));
+  const before = await reads();
   await node.pipeline([["READONLY"], ["EXISTS", "any"]]);
-  return (await forwards()) === before;
+  return (await reads()) > before;
 }
 
 export class PlainCluster {
