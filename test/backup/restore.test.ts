@@ -142,6 +142,24 @@ test("--before-flush restores all writes before a FLUSHALL, and names the flush 
   ]);
 });
 
+test.each([
+  ["FLUSHALL", [["FLUSHALL"]]],
+  ["FLUSHDB", [["FLUSHDB"]]],
+  ["transaction", [["MULTI"], ["SET", "own", "1"], ["FLUSHDB"], ["FLUSHALL"], ["EXEC"]]],
+  ["script", [["EVAL", "redis.call('SET', 'own', 1) redis.call('FLUSHALL')", "0"]]],
+])("--before-flush restores the writes that shared a turn with the %s", async (_, flush) => {
+  const own = await new RestoreScene().start();
+  own.archiver.keepLayout({ mode: "server", sets: [] });
+  const write = ["SET", "last", "1"];
+  const { ms, contents } = await own.step([write]);
+  await own.step([["DEL", "last"]]);
+  await own.step([write, ...flush, ["SET", "later", "1"]]);
+  await own.stop();
+  const disk = diskOf();
+  await own.restore({ isBeforeFlush: true }, disk);
+  expect(await inspect(disk, ms + 2000)).toEqual({ findings: [], contents });
+});
+
 test("--at with the very time of a flush says that the flush is included", async () => {
   const atMs = beforeFlushall.ms + 1000;
   const notes = await scene.restore({ atMs }, diskOf());

@@ -199,7 +199,7 @@ export class Jobs {
     const { records, store, values } = this.#parts;
     const { copied, isWanted } = plan;
     const seesWrites = records.hasWrites && isWanted === undefined;
-    if (seesWrites && !records.unit.beginsFrame) throw FRAME_SHARED;
+    if (seesWrites) records.unit.requireFrameStart();
     const earlier = seesWrites && !copied ? new EarlierWrites(records, plan) : undefined;
     const kind = `${isWanted ? "stage" : "job"} ${plan.target?.toString("latin1")}`;
     const basis = copied

@@ -17,7 +17,7 @@ import type { Log } from "../../wal/log.ts";
 import type { CommitPipeline } from "../log/commit-pipeline.ts";
 import type { KeyCounts } from "../log/key-counts.ts";
 import type { WideUnits } from "../log/wide-units.ts";
-import { Interrupt, SEGMENT_FULL } from "../units/interrupt.ts";
+import { FRAME_SHARED, Interrupt, SEGMENT_FULL } from "../units/interrupt.ts";
 import { RecordChanges } from "./record-changes.ts";
 
 export interface UnitParts {
@@ -71,10 +71,13 @@ export class OpenUnit {
     return this.#log.nextSequence - (this.#hasWrites ? this.#log.unitRecords : 0);
   }
 
-  /** Whether the open frame has no record of an earlier unit, which this one may have changed in place. REQUIRES: hasWrites. */
-  get beginsFrame(): boolean {
+  /** Throws FRAME_SHARED if the open frame has a record of an earlier unit, which this one may have changed in place. */
+  requireFrameStart(): void {
     const { active, unitBytes, openFrameStart } = this.#log;
-    return active.end - unitBytes === openFrameStart + FRAME_HEADER_BYTES;
+    const start = active.end - (this.#hasWrites ? unitBytes : 0);
+    // A stopped pipeline closes no frame, so the unit would run again forever.
+    if (start > openFrameStart + FRAME_HEADER_BYTES && !this.#pipeline.isStopped)
+      throw FRAME_SHARED;
   }
 
   /** Whether this unit has written the record of the log at `position`. */

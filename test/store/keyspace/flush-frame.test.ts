@@ -1,0 +1,25 @@
+/** A flush begins a frame, so that a restore can end right before it. */
+import { expect, test } from "bun:test";
+import { FRAME_SHARED, UnitWork } from "../../../src/store/units/interrupt.ts";
+import { openStore } from "../../support/store-parts.ts";
+import { memoryStoreOptions } from "../memory-store.ts";
+
+const KEY = Buffer.from("key");
+
+test.each([
+  ["waits for the next frame", false, FRAME_SHARED],
+  ["does not wait once no frame is closed any more", true, undefined],
+])("a flush after another unit's write %s", async (_, isStopped, expected) => {
+  const { store } = await openStore(memoryStoreOptions());
+  if (isStopped) await store.pipeline.abandon();
+  store.beginUnit(new UnitWork());
+  store.select(KEY, 0, KEY.length);
+  store.strings.put(KEY, 0, KEY.length, 0);
+  store.endUnit();
+
+  store.beginUnit(new UnitWork());
+  const outcome = Promise.try(() => store.keyspace.removeAll()).catch((error) => error);
+  store.abortUnit();
+  expect(await outcome).toBe(expected);
+  await store.close();
+});
