@@ -12,7 +12,7 @@ import { atMost, printBudgets, saveResults } from "./report.ts";
 
 const EXTRA_BYTES_MAX = 512;
 /** A part of 256 bytes with the head of its record. */
-const PART_BYTES = 300;
+const NEW_PART_LOG_BYTES = 300;
 const ADDITIONS = { full: 20_000, quick: 5000, smoke: 50 };
 const ITEM_DIGITS = 8;
 
@@ -75,7 +75,7 @@ async function sketches(flags: CommonFlags): Promise<number> {
   }
   progress.done();
   const budgets = cells.map(({ create, extraBytes, newParts = 0 }) =>
-    atMost(`after ${create}`, extraBytes, Math.max(EXTRA_BYTES_MAX, newParts * PART_BYTES)),
+    atMost(`after ${create}`, extraBytes, Math.max(EXTRA_BYTES_MAX, newParts * NEW_PART_LOG_BYTES)),
   );
   console.log("bytes of log an addition, beyond its request");
   const { busyCoresBefore } = workspace;
