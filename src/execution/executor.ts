@@ -81,6 +81,8 @@ export class Executor {
     const { specs, requests } = transaction;
     const { reply, request: own } = client;
     if (specs.length > AT_ONCE_COMMANDS_MAX) throw TAKES_LONG;
+    // Before any command, since an interrupt does not take back those for the node or the connection.
+    if (specs.some((spec) => spec.changesAllKeys)) client.context.store.keyspace.beginFlush();
     const shown = requests.newView();
     const beganMicros = this.#clock.monotonicMicros();
     let spentMicros = 0;

@@ -46,12 +46,14 @@ export class Keyspace {
     this.#scan = scan;
   }
 
-  /**
-   * Deletes the keys of all databases, and all search indexes.
-   * A flush begins its frame: `--before-flush` restores whole frames, and has to keep every earlier write.
-   */
-  removeAll(): void {
+  /** Interrupts a unit that does not begin its frame: `--before-flush` restores whole frames, and has to keep every earlier write. */
+  beginFlush(): void {
     this.#records.unit.requireFrameStart();
+  }
+
+  /** Deletes the keys of all databases, and all search indexes. */
+  removeAll(): void {
+    this.beginFlush();
     this.#removeFirstSpace();
     this.#removeSpaces(1, DATABASE_COUNT_MAX - 1);
     this.#store.indexes.dropAll();
@@ -59,7 +61,7 @@ export class Keyspace {
 
   /** Deletes the keys of the selected database. Search indexes go with those of database 0. */
   removeDatabase(): void {
-    this.#records.unit.requireFrameStart();
+    this.beginFlush();
     if (this.#records.space === 0) this.#removeFirstSpace();
     else this.#removeSpaces(this.#records.space, this.#records.space);
     if (this.#store.databases.selected === 0) this.#store.indexes.dropAll();
