@@ -4,7 +4,7 @@ import type { SlotMove } from "../../src/store/log/slot-moves.ts";
 import type { SlotPiece } from "../../src/store/slots/slot-data.ts";
 import { areRecords, filterFrames, recordBytesOf } from "../../src/store/slots/slot-records.ts";
 import type { Store } from "../../src/store/store.ts";
-import { PREPARING, type UnitWork } from "../../src/store/units/interrupt.ts";
+import { FRAME_SHARED, PREPARING, type UnitWork } from "../../src/store/units/interrupt.ts";
 import { partsOf } from "../support/store-parts.ts";
 
 interface HasStore {
@@ -28,6 +28,10 @@ export async function tryUnit(
     return true;
   } catch (error) {
     store.abortUnit();
+    if (error === FRAME_SHARED) {
+      store.pipeline.endTurn();
+      return await tryUnit(store, work, action);
+    }
     if (error === PREPARING) await work.finish();
     else if (store.isInterrupt(error)) await store.resolve(error);
     else throw error;
