@@ -238,6 +238,31 @@ describe.each(["sharded", "plain"] as const)("in a %s cluster", (mode) => {
     expect(outcomes).toEqual(["deferred"]);
   });
 
+  test("an owner that is short of memory makes no more replies while the link takes none", async () => {
+    const key = newKey();
+    const { server } = cluster.writer(far[0]);
+    const { account } = server.context;
+    await ask(
+      await fixture.connect(...far),
+      `SET ${key} ${"v".repeat(10_000)}`,
+      "CONFIG RESETSTAT",
+    );
+    const link = server.peerLink();
+    link.hasRoom = () => false;
+    const otherBytes = account.poolBytes - 100_000;
+    account.count(otherBytes);
+    const units = Array.from({ length: 100 }, (_, at): ClientUnit => [at + 1, `GET ${key}`]);
+    const settled = execute(link, key, units);
+    const calls = await settledGets();
+    link.hasRoom = () => true;
+    link.onRoom();
+    const outcomes = await settled;
+    account.count(-otherBytes);
+    link.close();
+    expect(calls).toBeWithin(1, 12);
+    expect([outcomes, await callsOf("get")]).toEqual([units.map(() => "reply"), units.length]);
+  });
+
   test("a unit does not pass a deferred one, even if its session is idle between them", async () => {
     const outcomes = await outcomesWithoutCredit(
       newKey(),

@@ -12,6 +12,8 @@ export interface StreamSocket {
   readonly heldBytes?: number;
   /** Set if only so many of the bytes that write() has refused may leave the reply buffer. */
   readonly spillableBytes?: number;
+  /** Set if it is known beforehand whether write() takes bytes. After false, onDrain() reports that there is room again. */
+  hasRoom?(): boolean;
   /**
    * Takes up to `count` bytes and returns their number, or −1 if the connection has ended. The caller may reuse `bytes` at
    * once. After a short write, onDrain() reports that there is room again.

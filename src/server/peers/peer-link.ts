@@ -192,7 +192,8 @@ export class PeerLink {
 
   /** Called when the link takes replies again. */
   onRoom(): void {
-    for (const { session } of [...this.#sessions]) if (session.outbox.isBlocked) session.onDrain();
+    for (const { session } of [...this.#sessions])
+      if (session.outbox.isBlocked || session.state === "output") session.onDrain();
   }
 
   /** Ends all sessions and watches. Called when the connection to the node has ended. */

@@ -80,8 +80,12 @@ export class PeerSocket implements StreamSocket {
     return this.#long !== undefined && this.#long.leftBytes === this.#long.length;
   }
 
+  hasRoom(): boolean {
+    return this.#long !== undefined || this.#link.hasRoom();
+  }
+
   write(bytes: Buffer, from: number, count: number): number {
-    if (this.#long === undefined && !this.#link.hasRoom()) return 0;
+    if (!this.hasRoom()) return 0;
     const to = from + count;
     const shortBytesMax = Math.min(SCARCE_BYTES_MAX, this.#link.wholeBytesMax);
     // Ending the session gives `bytes` away.

@@ -90,6 +90,7 @@ export class SessionRunner {
     const { scheduler } = this.#host;
     const { reader } = session;
     if (scheduler.isTurnOver) return "turn";
+    if (this.#lacksRoom) return "output";
     while (!session.isClosing) {
       const wait = this.#runBatch() ?? this.#prepareBatch();
       if (wait !== undefined) return wait;
@@ -223,7 +224,12 @@ export class SessionRunner {
   /** Whether commands wait until the client has read some replies or other nodes have answered. */
   get #isOutputFull(): boolean {
     const { outbox, work, routing } = this.#session;
-    return outbox.isFull(work.heldBytes > 0) || routing?.isFull === true;
+    return outbox.isFull(work.heldBytes > 0) || routing?.isFull === true || this.#lacksRoom;
+  }
+
+  /** Thousands of sessions may share one link to another node, and their short replies cannot be spilled. */
+  get #lacksRoom(): boolean {
+    return this.#host.account.isFlooded && this.#session.socket.hasRoom?.() === false;
   }
 
   #queue(): void {
