@@ -7,7 +7,7 @@ import { closeSync, openSync, unlinkSync, writeFileSync } from "node:fs";
 import { assert } from "../assert.ts";
 import { loadFunctions } from "../c-library.ts";
 import { collectAll } from "./garbage-collector.ts";
-import { pagesOf, releasePages } from "./memory-pages.ts";
+import { pagesOf, releaseCode, releasePages } from "./memory-pages.ts";
 
 const PROT_READ_WRITE = 3;
 const MAP_SHARED = 0x01;
@@ -81,9 +81,10 @@ export class SwappedMemory {
     releasePages(this.#pages);
   }
 
-  /** Called before all pages are touched: frees the garbage that has taken their room. */
+  /** Called before all pages are touched: frees the garbage and the machine code that have taken their room. */
   prepareReturn(): void {
     collectAll(true);
+    releaseCode();
   }
 
   /** Deletes the file. The content of the memory is unspecified afterwards. */

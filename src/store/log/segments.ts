@@ -376,6 +376,8 @@ export class Segments {
       if (this.roll()) this.#pipeline!.tellTime();
     }
     this.endWide();
+    // The unit's earlier runs have filled the rest of one or two segments.
+    for (const { segment } of this.#residents) segment.arena.release(segment.end);
     this.#parts.onWide(bytes);
     const isShrinking = this.#parts.pool.excessCount > 0 && this.isFlushing;
     const arena = isShrinking ? undefined : this.takeArena(bytes);

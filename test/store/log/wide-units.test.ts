@@ -76,6 +76,18 @@ describe("a unit of several segments", () => {
     await store.close();
   });
 
+  test("gives back the pages of its first run, and none of earlier records", async () => {
+    const store = await open({ segmentBytes: 1024 * KIB, segmentPoolBytes: 4096 * KIB });
+    await write(store, "a", 60);
+    await settle();
+    const { bytes, writtenEnd } = partsOf(store).log.active;
+    const earlier = Buffer.from(bytes.subarray(0, writtenEnd));
+    await write(store, "b", 2000);
+    expect(earlier.equals(bytes.subarray(0, writtenEnd))).toBe(true);
+    expect(bytes.subarray(256 * KIB, 768 * KIB).includes("bbb")).toBe(false);
+    await store.close();
+  });
+
   test("is one frame, raises the format, and leaves memory and log after its flush", async () => {
     const store = await open();
     const { log, segments } = partsOf(store);
