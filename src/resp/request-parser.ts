@@ -13,6 +13,7 @@
  * Hot: `next` runs once per command; it allocates nothing and throws nothing.
  */
 
+import { assert } from "../base/assert.ts";
 import {
   freeBuffer,
   moveBytes,
@@ -159,6 +160,11 @@ export class RequestParser {
     return this.#remaining > 0 ? this.#largeBytes : 0;
   }
 
+  /** Whether next() would begin a new request. */
+  get isBetweenRequests(): boolean {
+    return this.#remaining < 0 && this.error === "";
+  }
+
   /** Whether the arriving request is refused, so that nothing of it is kept. */
   get isSkipping(): boolean {
     return this.#refusal !== "";
@@ -297,6 +303,7 @@ export class RequestParser {
    * not be used again. REQUIRES: `isWithNewest`, or that request is whole.
    */
   takeBack(isWithNewest: boolean): Buffer[] {
+    assert(isWithNewest || this.#remaining < 0, "the rest of an unfinished request is taken back");
     const bytes = this.#bytes;
     const parts: Buffer[] = [];
     let from = isWithNewest ? this.#requestStart : this.#position;

@@ -90,7 +90,8 @@ export class SessionRunner {
     const { scheduler } = this.#host;
     const { reader } = session;
     if (scheduler.isTurnOver) return "turn";
-    if (this.#lacksRoom) return "output";
+    // A spill in this state takes the input back from the end of a request.
+    if (this.#lacksRoom && session.parser.isBetweenRequests) return "output";
     while (!session.isClosing) {
       const wait = this.#runBatch() ?? this.#prepareBatch();
       if (wait !== undefined) return wait;

@@ -93,3 +93,22 @@ test("a client that waits behind a thousand others keeps one KiB of its request"
   const keptOf = ({ parser, keptBytes }) => parser.unreadBytes + keptBytes;
   expect([sessions[600], sessions.at(-1)].map(keptOf)).toEqual([8192, 1024]);
 });
+
+test("a request that is arriving stays whole, wherever it is cut when its link fills and memory is short", async () => {
+  const request = Buffer.from(encodeRequest(["SET", "k", "PING\r\n".repeat(500)]));
+  for (const cut of [0, 1, 3, 4, 10, 22, 30, 2000, request.length - 1]) {
+    const clients = new FakeClients(memorySpill());
+    const client = clients.open();
+    const { session } = client;
+    client.send(["REPLY", "3000"]);
+    session.onData(Buffer.from(request.subarray(0, cut)));
+    session.socket.hasRoom = () => false;
+    clients.account.count(clients.account.poolBytes);
+    session.onData(Buffer.from(request.subarray(cut)));
+    await clients.turns(20);
+    session.socket.hasRoom = () => true;
+    client.read(MIB);
+    await clients.turns(20);
+    expect([cut, session.outbox.sentBytes]).toEqual([cut, 3000 + "+OK\r\n".length]);
+  }
+});

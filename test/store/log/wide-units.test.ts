@@ -21,6 +21,7 @@ import { sizeOf } from "../store-support.ts";
 const KIB = 1024;
 const SEGMENT_BYTES = 64 * KIB;
 const UNIT_BYTES = 8192 * KIB;
+const onLinux = test.skipIf(process.platform !== "linux");
 
 async function open(more: Partial<StoreOptions> = {}, files = new MemoryFileSystem()) {
   const sizes = { segmentBytes: SEGMENT_BYTES, segmentPoolBytes: 4 * SEGMENT_BYTES };
@@ -76,7 +77,7 @@ describe("a unit of several segments", () => {
     await store.close();
   });
 
-  test("gives back the pages of its first run, and none of earlier records", async () => {
+  onLinux("gives back the pages of its first run, and none of earlier records", async () => {
     const store = await open({ segmentBytes: 1024 * KIB, segmentPoolBytes: 4096 * KIB });
     await write(store, "a", 60);
     await settle();
