@@ -18,7 +18,15 @@ describe.skipIf(MISSING !== "")("an emptied replica", () => {
   afterAll(() => cluster?.stop());
 
   test("gets a library by a checkpoint, is ready only as a member, and runs it as the writer", async () => {
-    cluster = await DkvCluster.start({ sets: 1, nodesPerSet: 3, writeQuorum: 2, hasHttp: true });
+    // The new node has caught up long before the writer counts the old one as lost.
+    const flags = ["--cluster-writer-timeout", "7000"];
+    cluster = await DkvCluster.start({
+      sets: 1,
+      nodesPerSet: 3,
+      writeQuorum: 2,
+      hasHttp: true,
+      flags,
+    });
     const writer = await cluster.writerOf("key");
     const replica = cluster.nodes.find((node) => node !== writer)!;
     await until(

@@ -149,8 +149,14 @@ export class ReplicationView implements Replication {
     if (lagMs > LAG_MS_MAX) return "behind";
     // A node that was replaced while it was away stays a learner until a member is lost.
     const isLearner = set.learners.some(({ nodeId }) => nodeId === this.#options.nodeId);
-    const isSurplus = isLearner && set.members.length >= set.replicationFactor;
-    return isMember || isSurplus ? undefined : "learner";
+    return isMember || (isLearner && this.#isComplete(set)) ? undefined : "learner";
+  }
+
+  /** A member that has failed is still listed until the writer counts it as lost. */
+  #isComplete({ members, replicationFactor }: ReplicaSetDocument): boolean {
+    const topology = this.#options.topology.value;
+    const present = members.filter(({ nodeId }) => topology.nodeOf(nodeId)?.health !== "fail");
+    return present.length >= replicationFactor;
   }
 
   #writerLink(status: MemberStatus, audience: Audience): WriterLink | undefined {

@@ -56,7 +56,13 @@ class FakeMember implements WatchedMember {
   }
 }
 
-function viewOf(nodeId: string, isSpare = false, receiving?: TransferStatus, document = DOCUMENT) {
+function viewOf(
+  nodeId: string,
+  isSpare = false,
+  receiving?: TransferStatus,
+  document = DOCUMENT,
+  second = nodeOf(B, 2),
+) {
   const clock = new SimulatedClock(0);
   clock.advance(10_000 - clock.monotonicMs());
   const member = new FakeMember();
@@ -68,7 +74,7 @@ function viewOf(nodeId: string, isSpare = false, receiving?: TransferStatus, doc
     isDraining: false,
     writeQuorum: 2,
   };
-  const topology = new Topology(1, [{ ...set, replicas: [nodeOf(B, 2), nodeOf(C, 3)] }]);
+  const topology = new Topology(1, [{ ...set, replicas: [second, nodeOf(C, 3)] }]);
   const view = new ReplicationView({
     ...{ nodeId, clock, topology: new CurrentTopology(topology) },
     coordinator: { session: { state: "suspended", number: 1, timeoutMs: 4000 } },
@@ -164,6 +170,16 @@ test("a learner that is up to date has no shortfall if its set is complete witho
   expect(view.status().shortfall).toBeUndefined();
   member.standing = { ...member.standing, lagMs: 4000 };
   expect(view.status().shortfall).toBe("behind");
+});
+
+test("a learner that is up to date is needed while a member has failed, also before that is replaced", () => {
+  const document = { ...DOCUMENT, replicationFactor: 2 };
+  const { view, member } = viewOf(C, false, undefined, document, {
+    ...nodeOf(B, 2),
+    health: "fail",
+  });
+  member.standing = { ...WRITER, role: "replica", isMember: false };
+  expect(view.status().shortfall).toBe("learner");
 });
 
 test("the member reports progress only while somebody listens", () => {
