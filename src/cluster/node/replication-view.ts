@@ -155,7 +155,7 @@ export class ReplicationView implements Replication {
   /** A member that has failed is still listed until the writer counts it as lost. */
   #isComplete({ members, replicationFactor }: ReplicaSetDocument): boolean {
     const topology = this.#options.topology.value;
-    const present = members.filter(({ nodeId }) => topology.nodeOf(nodeId)?.health !== "fail");
+    const present = members.filter(({ nodeId }) => topology.nodeOf(nodeId)?.health === "online");
     return present.length >= replicationFactor;
   }
 

@@ -172,12 +172,17 @@ test("a learner that is up to date has no shortfall if its set is complete witho
   expect(view.status().shortfall).toBe("behind");
 });
 
-test("a learner that is up to date is needed while a member has failed, also before that is replaced", () => {
-  const document = { ...DOCUMENT, replicationFactor: 2 };
-  const { view, member } = viewOf(C, false, undefined, document, {
-    ...nodeOf(B, 2),
-    health: "fail",
-  });
+test.each([
+  ["has failed", { ...nodeOf(B, 2), health: "fail" }],
+  ["has lost its address to another node", nodeOf(D, 2)],
+] as const)("a learner that is up to date is needed while a listed member %s", (_, second) => {
+  const { view, member } = viewOf(
+    C,
+    false,
+    undefined,
+    { ...DOCUMENT, replicationFactor: 2 },
+    second,
+  );
   member.standing = { ...WRITER, role: "replica", isMember: false };
   expect(view.status().shortfall).toBe("learner");
 });
