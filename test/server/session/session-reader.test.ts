@@ -112,3 +112,20 @@ test("a request that is arriving stays whole, wherever it is cut when its link f
     expect([cut, session.outbox.sentBytes]).toEqual([cut, 3000 + "+OK\r\n".length]);
   }
 });
+
+test("a session that waits for its link while memory is short takes no turns", async () => {
+  const clients = new FakeClients(memorySpill());
+  const client = clients.open();
+  const { session } = client;
+  let askedCount = 0;
+  session.socket.hasRoom = () => {
+    askedCount++;
+    return false;
+  };
+  clients.account.count(clients.account.poolBytes + 1);
+  client.send(["REPLY", "3000"]);
+  await clients.turns(20);
+  askedCount = 0;
+  await clients.turns(20);
+  expect([session.state, askedCount]).toEqual(["output", 0]);
+});

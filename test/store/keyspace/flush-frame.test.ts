@@ -10,9 +10,10 @@ import { memoryStoreOptions } from "../memory-store.ts";
 const KEY = Buffer.from("key");
 
 test.each([
-  ["waits for the next frame", false, FRAME_SHARED],
-  ["does not wait once no frame is closed any more", true, undefined],
-])("a flush after another unit's write %s", async (_, isStopped, expected) => {
+  ["waits for the next frame", "removeAll", false, FRAME_SHARED],
+  ["waits also if it is of one database", "removeDatabase", false, FRAME_SHARED],
+  ["does not wait once no frame is closed any more", "removeAll", true, undefined],
+] as const)("a flush after another unit's write %s", async (_, flush, isStopped, expected) => {
   const { store } = await openStore(memoryStoreOptions());
   if (isStopped) await store.pipeline.abandon();
   store.beginUnit(new UnitWork());
@@ -21,7 +22,7 @@ test.each([
   store.endUnit();
 
   store.beginUnit(new UnitWork());
-  const outcome = Promise.try(() => store.keyspace.removeAll()).catch((error) => error);
+  const outcome = Promise.try(() => store.keyspace[flush]()).catch((error) => error);
   store.abortUnit();
   expect(await outcome).toBe(expected);
   await store.close();
