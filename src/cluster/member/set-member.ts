@@ -123,6 +123,9 @@ export class SetMember {
   #acceptUntilMs = Number.NEGATIVE_INFINITY;
   /** The set has as many members as its replication factor. */
   #isSetComplete = false;
+  /** Of the document that was last read or written. */
+  #version = -1;
+  #outdatedReport: Timer | undefined = undefined;
   /** The document that was last written to the coordinator, or is being written. */
   #proposed: ReplicaSetDocument | undefined = undefined;
   /** The newest frame of this node's own that the core has been told of. */
@@ -439,6 +442,7 @@ export class SetMember {
   retire(): void {
     this.#deliver({ type: "retired" });
     this.#ticker.cancel();
+    this.#outdatedReport?.cancel();
     this.#document.stop();
     this.#shipper.stop();
   }
@@ -458,6 +462,7 @@ export class SetMember {
     this.#isStopped = true;
     this.#isLeading = false;
     this.#ticker.cancel();
+    this.#outdatedReport?.cancel();
     this.#document.stop();
     this.#shipper.stop();
     this.#steps.length = 0;
@@ -578,7 +583,7 @@ export class SetMember {
         events.onFork?.();
         break;
       case "outdated":
-        logger.error({ last: this.lastIndex, needed: action.end }, OUTDATED);
+        this.#reportOutdated(action.end, action.version);
         break;
       case "log":
         logger.info({ role: this.role, epoch: this.epoch }, action.text);
@@ -586,7 +591,18 @@ export class SetMember {
     }
   }
 
+  /** A node that returns while the writer drops it has a false alarm, until it has read the new document. So the report waits. */
+  #reportOutdated(needed: number, version: number): void {
+    const { clock, logger, replication } = this.#options;
+    const last = this.lastIndex;
+    this.#outdatedReport = clock.after(replication.refreshMs, () => {
+      if (this.doubt.isOutdated || this.#version === version)
+        logger.error({ last, needed }, OUTDATED);
+    });
+  }
+
   #noteDocument(document: ReplicaSetDocument, version: number): void {
+    this.#version = version;
     this.#isSetComplete = document.members.length >= document.replicationFactor;
     this.#options.events.onDocument(document, version);
   }

@@ -4,6 +4,7 @@ import { type Machine, SESSION_MS } from "../../sim/scale/large-cluster.ts";
 import { CopiedSet, findingsAt, snapshotOf } from "./copied-set.ts";
 
 const LACKS = "the replica set lacks acknowledged writes that this node has";
+const OLDER = "this node's directory is an older copy";
 const KEYS = 60;
 
 /** Takes snapshots of all machines, writes more, and switches them off. */
@@ -17,6 +18,26 @@ function outage(set: CopiedSet, writeCount: number) {
   return { view, goBack: (machine: Machine) => set.switchOn(machine, snapshots.get(machine)) };
 }
 
+test("a node that returns while it is dropped is not called an older copy", () => {
+  const set = new CopiedSet();
+  const [replica] = set.replicas as [Machine];
+  set.switchOff(replica);
+  set.write(10);
+  const heal = set.network.cut([set.writer.process.name], [replica.process.name]);
+  set.switchOn(replica);
+  set.runUntil("its document", () => replica.node!.document !== undefined);
+  replica.coordinator!.freezeReads();
+  set.runUntil("two members", () => set.writer.node!.document!.members.length === 2);
+  replica.process.disk.slowness = 100;
+  heal();
+  set.runUntil("a doubt", () => replica.node!.member!.doubt.isOutdated);
+  replica.coordinator!.thawReads();
+  replica.process.disk.slowness = 1;
+  set.expectWhole();
+  set.runFor(3000);
+  expect(set.logOf(replica)).not.toContain(OLDER);
+});
+
 describe("one copy in its node's place", () => {
   test.each([1, 2])("takes the primary's log in a set of two (seed %d)", (seed) => {
     const set = new CopiedSet({}, seed);
@@ -27,8 +48,8 @@ describe("one copy in its node's place", () => {
     set.switchOff(replica);
     set.switchOn(replica, snapshot);
     set.expectWhole();
-    expect(set.logOf(replica)).toContain("this node's directory is an older copy");
-    set.runFor(500);
+    set.runFor(3000);
+    expect(set.logOf(replica)).toContain(OLDER);
     expect(findingsAt(replica)).toEqual([]);
   });
 
