@@ -41,10 +41,6 @@ describe.skipIf(MISSING !== "")("an emptied replica", () => {
     await until("the log's first file is deleted", async () => !existsSync(firstFile));
 
     await replica.kill();
-    // Until then the set lacks no node, and an empty one is a spare.
-    await until("the replica's session has ended", async () =>
-      `${await writer.ask("CLUSTER", "NODES")}`.includes("fail"),
-    );
     rmSync(replica.directory, { recursive: true });
     mkdirSync(replica.directory);
     replica.launch();

@@ -20,6 +20,7 @@ import type {
   Shortfall,
   WriterLink,
 } from "../replication-status.ts";
+import { nodesOf } from "../topology.ts";
 
 /** Longer than a failover, during which a replica may wait for the last frames. */
 const LAG_MS_MAX = 3000;
@@ -114,8 +115,10 @@ export class ReplicationView implements Replication {
     const coordination = coordinator.session.state;
     const checkpoints = this.#options.checkpoints();
     const isSpare = this.#options.isSpare();
-    if (own === undefined || set === undefined)
-      return { ...SPARE, coordination, shortfall: isSpare ? undefined : "seeking" };
+    if (own === undefined || set === undefined) {
+      const isUnneeded = isSpare && !this.#hasAddressInSet;
+      return { ...SPARE, coordination, shortfall: isUnneeded ? undefined : "seeking" };
+    }
     const status = own.status();
     const { role, phase, epoch, admission, takeovers } = status;
     const { writeQuorum, replicationFactor, members, learners } = set;
@@ -150,6 +153,18 @@ export class ReplicationView implements Replication {
     // A node that was replaced while it was away stays a learner until a member is lost.
     const isLearner = set.learners.some(({ nodeId }) => nodeId === this.#options.nodeId);
     return isMember || (isLearner && this.#isComplete(set)) ? undefined : "learner";
+  }
+
+  /** An emptied node finds its former self in a set until that one's session has ended. */
+  get #hasAddressInSet(): boolean {
+    const topology = this.#options.topology.value;
+    const own = topology.nodeOf(this.#options.nodeId);
+    if (own === undefined) return false;
+    const others = topology.sets.flatMap(nodesOf).filter(({ id }) => id !== own.id);
+    return others.some(
+      ({ host, peerPort, health }) =>
+        health !== "fail" && host === own.host && peerPort === own.peerPort,
+    );
   }
 
   /** A member that has failed is still listed until the writer counts it as lost. */

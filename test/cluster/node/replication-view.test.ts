@@ -74,7 +74,13 @@ function viewOf(
     isDraining: false,
     writeQuorum: 2,
   };
-  const topology = new Topology(1, [{ ...set, replicas: [second, nodeOf(C, 3)] }]);
+  const spares = isSpare ? [nodeOf(nodeId, 4)] : [];
+  const topology = new Topology(
+    1,
+    [{ ...set, replicas: [second, nodeOf(C, 3)] }],
+    undefined,
+    spares,
+  );
   const view = new ReplicationView({
     ...{ nodeId, clock, topology: new CurrentTopology(topology) },
     coordinator: { session: { state: "suspended", number: 1, timeoutMs: 4000 } },
@@ -153,6 +159,16 @@ test("a node without a set is a spare", () => {
 });
 
 test.each([
+  ["another port", nodeOf(B, 2), undefined],
+  ["another host", { ...nodeOf(B, 4), host: "10.0.0.2" }, undefined],
+  ["its address", nodeOf(B, 4), "seeking"],
+  ["its address, and has become a learner", { ...nodeOf(B, 4), health: "loading" }, "seeking"],
+  ["its address, and has failed", { ...nodeOf(B, 4), health: "fail" }, undefined],
+] as const)("the shortfall of a spare while a node of a set has %s", (_, second, shortfall) => {
+  expect(viewOf(D, true, undefined, DOCUMENT, second).view.status().shortfall).toBe(shortfall);
+});
+
+test.each([
   ["a member that is up to date", B, { isMember: true, lagMs: 2000 }, undefined],
   ["a member that has just started", B, { isMember: true, lagMs: Infinity }, "unheard"],
   ["a member that is far behind", B, { isMember: true, lagMs: 4000 }, "behind"],
@@ -170,6 +186,12 @@ test("a learner that is up to date has no shortfall if its set is complete witho
   expect(view.status().shortfall).toBeUndefined();
   member.standing = { ...member.standing, lagMs: 4000 };
   expect(view.status().shortfall).toBe("behind");
+});
+
+test("a member of an earlier incarnation has a shortfall, though its set has all members", () => {
+  const { view, member } = viewOf(B, false, undefined, { ...DOCUMENT, replicationFactor: 2 });
+  member.standing = { ...WRITER, role: "replica", isMember: false };
+  expect(view.status().shortfall).toBe("learner");
 });
 
 test.each([
