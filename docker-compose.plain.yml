@@ -56,7 +56,10 @@ x-zookeeper-environment: &zookeeper-environment
   ZOO_4LW_COMMANDS_WHITELIST: srvr
   ZOO_ADMINSERVER_ENABLED: "false"
   ZOO_AUTOPURGE_PURGEINTERVAL: 24
-  JVMFLAGS: -Xmx256m
+  # "No space left on device" has to end the server: otherwise it corrupts its log.
+  JVMFLAGS: >-
+    -Xmx256m -XX:+UnlockDiagnosticVMOptions -XX:AbortVMOnException=java.io.IOException
+    -XX:AbortVMOnExceptionMessage=device -XX:-CreateCoredumpOnCrash -XX:ErrorFile=/dev/null
   # A dead name server must not hold up an election for longer than a node's session.
   RES_OPTIONS: timeout:1
 

@@ -321,6 +321,13 @@ describe("each ensemble of ZooKeeper", () => {
     for (const text of texts) expect(text).toMatch(/\stcpKeepAlive=true\s/);
   });
 
+  test("ends on a full disk", () => {
+    const flags = (text: string) => text.match(/-XX:\S*(Diagnostic|Abort|Coredump|ErrorFile)\S*/g);
+    const tested = flags(read("deploy/debian/zookeeper"));
+    expect(tested).toHaveLength(5);
+    for (const text of having(/JVMFLAGS/)) expect(flags(text)).toEqual(tested);
+  });
+
   test("waits only a second for a name server", () => {
     const texts = [read("deploy/debian/zookeeper"), ...having(/JVMFLAGS/)];
     expect(texts.length).toBeGreaterThan(4);

@@ -78,7 +78,11 @@ spec:
             - { name: ZOO_4LW_COMMANDS_WHITELIST, value: srvr }
             - { name: ZOO_ADMINSERVER_ENABLED, value: "false" }
             - { name: ZOO_AUTOPURGE_PURGEINTERVAL, value: "24" }
-            - { name: JVMFLAGS, value: -Xmx256m }
+            # "No space left on device" has to end the server: otherwise it corrupts its log.
+            - name: JVMFLAGS
+              value: >-
+                -Xmx256m -XX:+UnlockDiagnosticVMOptions -XX:AbortVMOnException=java.io.IOException
+                -XX:AbortVMOnExceptionMessage=device -XX:-CreateCoredumpOnCrash -XX:ErrorFile=/dev/null
             # A dead name server must not hold up an election for longer than a node's session.
             - { name: RES_OPTIONS, value: "timeout:1" }
           ports:

@@ -78,7 +78,11 @@ spec:
           securityContext: {{- toYaml .Values.securityContext | nindent 12 }}
           command: [bash, /conf/server.sh, start]
           env:
-            - { name: JVMFLAGS, value: -Xmx{{ $own.heap }} }
+            # "No space left on device" has to end the server: otherwise it corrupts its log.
+            - name: JVMFLAGS
+              value: >-
+                -Xmx{{ $own.heap }} -XX:+UnlockDiagnosticVMOptions -XX:AbortVMOnException=java.io.IOException
+                -XX:AbortVMOnExceptionMessage=device -XX:-CreateCoredumpOnCrash -XX:ErrorFile=/dev/null
             # A dead name server must not hold up an election for longer than a node's session.
             - { name: RES_OPTIONS, value: "timeout:1" }
           ports:
