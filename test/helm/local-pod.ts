@@ -129,7 +129,11 @@ export class LocalPod {
 
   async passes(kind: "readinessProbe" | "livenessProbe"): Promise<boolean> {
     const { httpGet, exec } = this.pod.spec.containers[0][kind] ?? {};
-    if (exec !== undefined) return (await this.exec(...exec.command)).status === 0;
+    if (exec !== undefined) {
+      // A child of the probe may outlive it, and keep its output open.
+      const result = await Promise.race([this.exec(...exec.command), Bun.sleep(PROBE_MS_MAX)]);
+      return result?.status === 0;
+    }
     if (httpGet === undefined) return true;
     const url = `${httpGet.scheme}://${this.addressOf(httpGet.port)}${httpGet.path}`;
     // A kubelet checks no certificate either.
