@@ -156,7 +156,7 @@ data:
       rm -f "$data/initialize"
       exec "$@"
     }
-    is_empty() { ! ls "$data/version-2" 2>/dev/null | grep -qE '^(snapshot|log)\.[0-9a-f]+'; }
+    is_empty() { ! ls "$data/version-2" 2>/dev/null | grep -qE '^(snapshot|log)\.[0-9a-f]+(\.gz|\.snappy)?$'; }
     all_run() {
       for other in $others; do timeout 2 bash -c ': <"/dev/tcp/$0"' "$other" 2>/dev/null || return 1; done
     }

@@ -1,6 +1,6 @@
 /** Real ZooKeeper servers that are started by the Debian package's script. */
 import { afterAll, expect, setDefaultTimeout, test } from "bun:test";
-import { existsSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { until } from "../support/dkv-cluster.ts";
@@ -48,6 +48,22 @@ test.skipIf(MISSING !== "")("three empty servers form a new ensemble by themselv
   for (const server of servers) await untilServing(server);
   expect(servers.map(({ isRunning }) => isRunning)).toEqual([true, true, true]);
 });
+
+test.skipIf(MISSING !== "")(
+  "an empty server that has died during its copy gets another",
+  async () => {
+    await stop(empty);
+    await empty.wipe();
+    const files = join(empty.dataDirectory, "version-2");
+    mkdirSync(files);
+    writeFileSync(join(files, "snapshot.100000003.tmp"), "ZKSN");
+    for (const name of ["currentEpoch", "acceptedEpoch"]) writeFileSync(join(files, name), "-1");
+    const logged = readFileSync(empty.logFile, "utf8").length;
+    launch(empty);
+    await untilServing(empty);
+    expect(readFileSync(empty.logFile, "utf8").slice(logged)).toContain("This server has no data");
+  },
+);
 
 test.skipIf(MISSING !== "")("an empty server does not elect the only other one", async () => {
   await startEmptyBesideOne();
