@@ -1,6 +1,14 @@
 /** Real ZooKeeper servers that are started by the Debian package's script. */
 import { afterAll, expect, setDefaultTimeout, test } from "bun:test";
-import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import {
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+} from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { until } from "../support/dkv-cluster.ts";
@@ -12,6 +20,7 @@ if (MISSING !== "") console.warn(`skipped: real ZooKeeper servers: ${MISSING}`);
 setDefaultTimeout(240_000);
 
 const SCRIPT = join(import.meta.dirname, "../../deploy/debian/zookeeper");
+const GUARD = join(import.meta.dirname, "../../deploy/helm/dkv/files/zookeeper-guard.sh");
 const JAVA_TOOL_OPTIONS = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:-UsePerfData";
 /** An election takes a fraction of a second. */
 const ELECTION_MS = 5000;
@@ -49,21 +58,37 @@ test.skipIf(MISSING !== "")("three empty servers form a new ensemble by themselv
   expect(servers.map(({ isRunning }) => isRunning)).toEqual([true, true, true]);
 });
 
-test.skipIf(MISSING !== "")(
-  "an empty server that has died during its copy gets another",
-  async () => {
-    await stop(empty);
-    await empty.wipe();
-    const files = join(empty.dataDirectory, "version-2");
-    mkdirSync(files);
-    writeFileSync(join(files, "snapshot.100000003.tmp"), "ZKSN");
-    for (const name of ["currentEpoch", "acceptedEpoch"]) writeFileSync(join(files, name), "-1");
-    const logged = readFileSync(empty.logFile, "utf8").length;
-    launch(empty);
-    await untilServing(empty);
-    expect(readFileSync(empty.logFile, "utf8").slice(logged)).toContain("This server has no data");
-  },
-);
+test.skipIf(MISSING !== "").each([
+  ["while it wrote its copy", "snapshot.100000000.tmp", 4, false],
+  ["before it renamed its copy", "snapshot.100000000.tmp", undefined, false],
+  ["before it stored its copy's epoch", "snapshot.100000000", undefined, true],
+])("an empty server that has died %s starts again", async (_, name, length, hasData) => {
+  await stop(empty);
+  await empty.wipe();
+  const [source, files] = [stale, empty].map((each) => join(each.dataDirectory, "version-2"));
+  const snapshot = readdirSync(source).find((file) => file.startsWith("snapshot."));
+  mkdirSync(files);
+  writeFileSync(join(files, name), readFileSync(join(source, snapshot)).subarray(0, length));
+  writeFileSync(join(files, "acceptedEpoch"), "1");
+  writeFileSync(join(files, "currentEpoch"), "-1");
+  const logged = readFileSync(empty.logFile, "utf8").length;
+  launch(empty);
+  await untilServing(empty);
+  const log = readFileSync(empty.logFile, "utf8").slice(logged);
+  expect(log.includes("This server has no data")).toBe(!hasData);
+  expect(readdirSync(files)).not.toContain("snapshot.100000000.tmp");
+});
+
+test("a slow copy is not interrupted, though all other servers run", async () => {
+  using other = Bun.listen({ hostname: "127.0.0.1", port: 0, socket: { data() {} } });
+  const data = join(directory, "slow");
+  mkdirSync(join(data, "version-2"), { recursive: true });
+  const server = `cd "$0/version-2"; [ ! -e ../started ] || exec ls; : >../started
+    echo -1 >currentEpoch; : >snapshot.1.tmp; sleep 6; mv snapshot.1.tmp snapshot.1; echo 1 >currentEpoch; exec sleep 60`;
+  const lines = `server.2=127.0.0.1:1:${other.port}`;
+  const guard = Bun.$`sh -c '. "$0"; guard "$@"' ${GUARD} ${data} 1 ${lines} sh -c ${server} ${data}`;
+  expect(await guard.text()).toEndWith("currentEpoch\nsnapshot.1\n");
+});
 
 test.skipIf(MISSING !== "")("an empty server does not elect the only other one", async () => {
   await startEmptyBesideOne();

@@ -7,6 +7,7 @@ guard() {
   others=$(printf '%s\n' "$3" | tr ' ' '\n' | grep -v "^server\.$2=" |
     sed -nE 's,^server\.[0-9]+=(\[([^]]+)\]|([^:]+)):[0-9]+:([0-9]+).*,\2\3/\4,p')
   shift 3
+  drop_unfinished
   if [ -n "$others" ] && [ ! -e "$data/initialize" ] && is_empty; then
     echo "This server has no data: it votes once it has a copy, or all other servers run."
     JAVA_TOOL_OPTIONS="${JAVA_TOOL_OPTIONS:-} -Dzookeeper.db.autocreate=false" "$@" &
@@ -21,12 +22,17 @@ guard() {
     kill $server
     wait $server || :
   fi
-  # Without a vote the server has stored the epoch -1, with which it would not start.
-  if is_empty; then rm -f "$data/version-2/currentEpoch" "$data/version-2/acceptedEpoch"; fi
+  drop_unfinished
   rm -f "$data/initialize"
   exec "$@"
 }
-is_empty() { ! ls "$data/version-2" 2>/dev/null | grep -qE '^(snapshot|log)\.[0-9a-f]+(\.gz|\.snappy)?$'; }
+# Without a vote a server stores the epoch -1, with which it would not start. It would also load a copy that it has not finished.
+drop_unfinished() {
+  if is_empty || grep -qs '^-1' "$data/version-2/currentEpoch"; then
+    rm -f "$data"/version-2/snapshot.*.tmp "$data/version-2/acceptedEpoch" "$data/version-2/currentEpoch"
+  fi
+}
+is_empty() { ! ls "$data/version-2" 2>/dev/null | grep -qE '^(snapshot|log)\.[0-9a-f]+'; }
 all_run() {
   for other in $others; do timeout 2 bash -c ': <"/dev/tcp/$0"' "$other" 2>/dev/null || return 1; done
 }
