@@ -156,10 +156,11 @@ data:
       rm -f "$data/initialize"
       exec "$@"
     }
-    # Without a vote a server stores the epoch -1, with which it would not start. It would also load a copy that it has not finished.
+    # A server without a vote stores the epoch -1, and does not start with it. ZooKeeper also loads a snapshot that it has not renamed yet.
     drop_unfinished() {
-      if is_empty || grep -qs '^-1' "$data/version-2/currentEpoch"; then
-        rm -f "$data"/version-2/snapshot.*.tmp "$data/version-2/acceptedEpoch" "$data/version-2/currentEpoch"
+      epoch=$data/version-2/currentEpoch
+      if is_empty || [ ! -e "$epoch" ] || grep -qs '^-1' "$epoch"; then
+        rm -f "$data"/version-2/snapshot.*.tmp "$data/version-2/acceptedEpoch" "$epoch"
       fi
     }
     is_empty() { ! ls "$data/version-2" 2>/dev/null | grep -qE '^(snapshot|log)\.[0-9a-f]+'; }

@@ -39,6 +39,13 @@ async function stop(server: ZookeeperProcess): Promise<void> {
   await server.exited();
 }
 
+/** Returns the output of the guard, whose server is a shell script. All other servers run. */
+async function guarded(data: string, script: string): Promise<string> {
+  using other = Bun.listen({ hostname: "127.0.0.1", port: 0, socket: { data() {} } });
+  const lines = `server.2=127.0.0.1:1:${other.port}`;
+  return await Bun.$`sh -euc '. "$0"; guard "$@"' ${GUARD} ${data} 1 ${lines} sh -c ${script} ${data}`.text();
+}
+
 async function startEmptyBesideOne(): Promise<void> {
   await Promise.all([stop(empty), stop(current)]);
   await empty.wipe();
@@ -79,15 +86,19 @@ test.skipIf(MISSING !== "").each([
   expect(readdirSync(files)).not.toContain("snapshot.100000000.tmp");
 });
 
+test("an unfinished snapshot without an epoch is no data", async () => {
+  const data = join(directory, "no-epoch");
+  mkdirSync(join(data, "version-2"), { recursive: true });
+  writeFileSync(join(data, "version-2", "snapshot.1.tmp"), "ZKSN");
+  expect(await guarded(data, "true")).toContain("This server has no data");
+});
+
 test("a slow copy is not interrupted, though all other servers run", async () => {
-  using other = Bun.listen({ hostname: "127.0.0.1", port: 0, socket: { data() {} } });
   const data = join(directory, "slow");
   mkdirSync(join(data, "version-2"), { recursive: true });
   const server = `cd "$0/version-2"; [ ! -e ../started ] || exec ls; : >../started
     echo -1 >currentEpoch; : >snapshot.1.tmp; sleep 6; mv snapshot.1.tmp snapshot.1; echo 1 >currentEpoch; exec sleep 60`;
-  const lines = `server.2=127.0.0.1:1:${other.port}`;
-  const guard = Bun.$`sh -c '. "$0"; guard "$@"' ${GUARD} ${data} 1 ${lines} sh -c ${server} ${data}`;
-  expect(await guard.text()).toEndWith("currentEpoch\nsnapshot.1\n");
+  expect(await guarded(data, server)).toEndWith("currentEpoch\nsnapshot.1\n");
 });
 
 test.skipIf(MISSING !== "")("an empty server does not elect the only other one", async () => {
