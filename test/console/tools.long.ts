@@ -3,11 +3,13 @@ import {
   afterAll,
   afterEach,
   beforeAll,
+  beforeEach,
   describe,
   expect,
   setDefaultTimeout,
   test,
 } from "bun:test";
+import type { Locator, Page } from "playwright-core";
 import type { ConsoleNode } from "../../src/console/api/answers.ts";
 import { Loading } from "../../src/execution/loading.ts";
 import { HttpServer } from "../http/http-server.ts";
@@ -79,6 +81,73 @@ test.skipIf(!HAS_CHROMIUM)(
     }
   },
 );
+
+describe.skipIf(!HAS_CHROMIUM)("a step before the browser's next frame", () => {
+  let server: HttpServer;
+  let page: Page;
+  /** Resolves when the effects of a rendering have run. Preact starts them with a timer after a frame. */
+  const afterEffects = () =>
+    page.evaluate(async () => {
+      for (let round = 0; round < 2; round++)
+        await new Promise((resolve) => requestAnimationFrame(() => setTimeout(resolve)));
+    });
+  /** Clicks a button or link, and focuses `other` as soon as `awaited` is rendered. Returns true if it keeps the focus. */
+  async function keepsFocus(clicked: Locator, awaited: string, other: string): Promise<boolean> {
+    await clicked.evaluate(
+      (element: HTMLElement, [awaited, other]) =>
+        new Promise<void>((resolve) => {
+          new MutationObserver((_, observer) => {
+            if (document.querySelector(awaited) === null) return;
+            observer.disconnect();
+            document.querySelector<HTMLElement>(other)!.focus();
+            resolve();
+          }).observe(document.body, { childList: true, subtree: true });
+          element.click();
+        }),
+      [awaited, other],
+    );
+    await afterEffects();
+    return await page.locator(other).evaluate((element) => element === document.activeElement);
+  }
+
+  beforeAll(async () => {
+    server = await HttpServer.start();
+  });
+  beforeEach(async () => {
+    page = await browser.open(`http://127.0.0.1:${server.httpPort}/console/#/clients`);
+  });
+  afterEach(() => page.close());
+  afterAll(() => server?.stop());
+
+  test("the login form does not move the focus from the password to the name", async () => {
+    const leave = page.getByRole("button", { name: "Log in" });
+    expect(await keepsFocus(leave, ".login form", "input[type=password]")).toBe(true);
+  });
+
+  test("the command line does not take the focus back", async () => {
+    const tab = page.getByRole("link", { name: "Command line" });
+    expect(await keepsFocus(tab, "[role=log]", "nav a[aria-current]")).toBe(true);
+  });
+
+  test("an answer that arrives just after the form opens does not close it", async () => {
+    await page.getByRole("button", { name: "Log in" }).evaluate(
+      (leave: HTMLElement) =>
+        new Promise<void>((resolve) => {
+          const { json } = Response.prototype;
+          Response.prototype.json = async function (this: Response) {
+            const answer = await json.call(this);
+            if (!this.url.endsWith("/session")) return answer;
+            leave.click();
+            resolve();
+            return answer;
+          };
+        }),
+    );
+    await afterEffects();
+    expect(await page.locator("header.top").count()).toBe(0);
+    expect(await page.getByLabel("Password").count()).toBe(1);
+  });
+});
 
 test.skipIf(!HAS_CHROMIUM)("the page says that its node recovers, loads and stops", async () => {
   const cluster = await StaticCluster.start({ mode: "plain", sets: [1] });

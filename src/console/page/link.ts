@@ -50,8 +50,10 @@ export function useLink(): ConsoleLink {
     try {
       const limit = AbortSignal.any([signal, AbortSignal.timeout(ANSWER_MS_MAX)]);
       const session = await call<ConsoleSession>("session", {}, limit);
-      const isSame = (old: LinkState) => JSON.stringify(old) === JSON.stringify({ session });
-      if (!signal.aborted) setState((old) => (isSame(old) ? old : { session }));
+      // The signal is aborted only a frame after the form has opened.
+      const isKept = (old: LinkState) =>
+        old.loginReason !== undefined || JSON.stringify(old) === JSON.stringify({ session });
+      if (!signal.aborted) setState((old) => (isKept(old) ? old : { session }));
     } catch (error) {
       if (!signal.aborted) note(error instanceof CallError ? error : new CallError(0, ""));
     }

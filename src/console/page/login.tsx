@@ -1,5 +1,5 @@
 /** The form that asks for user and password. */
-import { useEffect, useRef, useState } from "preact/hooks";
+import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { CallError, messageOf } from "./api.ts";
 import type { ConsoleLink } from "./link.ts";
 import { Button, Notice } from "./ui/parts.tsx";
@@ -12,7 +12,8 @@ export function LoginForm({ link }: { readonly link: ConsoleLink }) {
   const [isBusy, setBusy] = useState(false);
   const name = useRef<HTMLInputElement>(null);
   const password = useRef<HTMLInputElement>(null);
-  useEffect(() => name.current?.focus(), []);
+  // A plain effect runs a frame later, and could take the focus from the password.
+  useLayoutEffect(() => name.current!.focus(), []);
   const submit = async () => {
     if (name.current!.value.includes(":")) return setError(COLON);
     setBusy(true);

@@ -1,5 +1,5 @@
 /** The command line. Its output and history last until the page is loaded again or the user changes; neither is stored. */
-import { useEffect, useLayoutEffect, useReducer, useRef, useState } from "preact/hooks";
+import { useLayoutEffect, useReducer, useRef, useState } from "preact/hooks";
 import { call, isErrorReply, run, useSession } from "../api.ts";
 import { NodeSelect, useNodes } from "../ui/node-choice.tsx";
 import { Button, Card, Confirm } from "../ui/parts.tsx";
@@ -58,7 +58,7 @@ function LineInput({
   const input = useRef<HTMLInputElement>(null);
   /** How many lines back the history is shown, and what was typed before. */
   const recalled = useRef({ back: 0, draft: "" });
-  useEffect(() => input.current!.focus(), []);
+  useLayoutEffect(() => input.current!.focus(), []);
   const [typed, setTyped] = useState("");
   const show = (line: string) => {
     input.current!.value = line;
