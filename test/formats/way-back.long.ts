@@ -5,7 +5,9 @@
 import { afterEach, expect, setDefaultTimeout, test } from "bun:test";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
+import { presencePath } from "../../src/cluster/coordination/paths.ts";
 import { FORMAT_MAX } from "../../src/wal/frame.ts";
+import { connect, connected } from "../cluster/coordination/zookeeper-harness.ts";
 import {
   type ClusterProcess,
   DkvCluster,
@@ -121,11 +123,9 @@ test("an upgrade can be taken back until it is finalized, and the old release th
   await replica.kill();
   expect((await tool("finalize", "--yes")).stderr).toContain(`:${replica.port}) is down`);
   // A node that was killed and started again also fails for a moment, when its former session ends.
-  await until("only that node has failed", async () => {
-    const failed = `${await writer.askMap("NODES")}`.match(/^.*fail.*$/gm) ?? [];
-    return failed.length === 1 && failed[0]!.includes(`:${replica.port}@`);
-  });
-  expect(await writer.ask("FINALIZE")).toContain(`:${replica.port} is down`);
+  await until("the primary refuses for that node", async () =>
+    `${await writer.ask("FINALIZE")}`.includes(`:${replica.port} is down`),
+  );
   await change([replica], "new");
   expect(await tool("finalize")).toMatchObject({ exitCode: 2 });
   expect(finalized()).toEqual([false, false, false]);
@@ -171,6 +171,34 @@ test("a cluster that an older node has helped to form is not finalized, nor by a
   expect(finalized()).toEqual([true, true, true]);
   await addSet();
   expect(finalized()).toEqual([true, true, true, true]);
+});
+
+test("finalize waits for a node that answers but counts as down, as a restarted one does when its former session ends", async () => {
+  cluster = await DkvCluster.start({ sets: 2, nodesPerSet: 1, writeQuorum: 1 });
+  const [primary, absent] = cluster.nodes as [ClusterProcess, ClusterProcess];
+  const path = presencePath(`${await absent.ask("CLUSTER", "MYID")}`);
+  const coordinator = connect(`127.0.0.1:${cluster.zookeeper.servers[0]!.clientPort}/dkv`);
+  try {
+    const presence = await (await connected(coordinator)).read(path);
+    if (presence.kind !== "ok") throw new Error(`the presence is ${presence.kind}`);
+    expect(await coordinator.remove(path, presence.version)).toEqual({ kind: "ok" });
+    await until("the node counts as down", async () =>
+      `${await primary.ask("FINALIZE")}`.includes("is down"),
+    );
+    const refused = await tool("finalize", "--yes");
+    expect(refused.stderr).toContain(`:${absent.port} is down`);
+    expect(refused.exitCode).toBe(1);
+
+    await primary.ask("CONFIG", "RESETSTAT");
+    const finalizing = tool("finalize", "--yes");
+    await until("the primary has refused", async () =>
+      /cmdstat_finalize:.*failed_calls=[1-9]/.test(`${await primary.ask("INFO", "commandstats")}`),
+    );
+    await coordinator.create(path, presence.data, "ephemeral");
+    expect(await finalizing).toMatchObject({ exitCode: 0, stderr: "" });
+  } finally {
+    await coordinator.close();
+  }
 });
 
 test("a new cluster is finalized before its first write", async () => {

@@ -1,8 +1,9 @@
 /** `cluster finalize`: ends an upgrade, and so closes the way back. Also what `cluster status` says about that way. */
 
 import type { Command } from "commander";
+import { type Clock, sleep } from "../../base/clock.ts";
 import { addConnectionOptions, type ConnectionFlags } from "../client/connection-options.ts";
-import { errorOf, formatAddress } from "../client/resp-client.ts";
+import { errorOf, formatAddress, type RespClient } from "../client/resp-client.ts";
 import type { ToolEnvironment } from "../environment.ts";
 import { askAgreement, canAsk } from "../terminal/agreement.ts";
 import { EXIT_FAILED, EXIT_NOT_DONE, EXIT_OK, ToolError } from "../tool-error.ts";
@@ -17,6 +18,8 @@ import {
 } from "./cluster-picture.ts";
 
 const FINALIZE_MS = 60_000;
+const ABSENCE_MS_MAX = 10_000;
+const POLL_MS = 200;
 const UNCHANGED = "Nothing has changed.";
 
 export interface WayBack {
@@ -126,6 +129,18 @@ function primariesOf(picture: ClusterPicture): readonly AskedNode[] {
   return writers;
 }
 
+/**
+ * Returns the primary's error, if it refuses. All nodes have just answered, so one that counts as down will soon be back: a node
+ * that was killed and started again does so for a moment, when its former session ends (cluster/node/registration.ts).
+ */
+async function finalizeAt(primary: RespClient, clock: Clock): Promise<string | undefined> {
+  const endMs = clock.monotonicMs() + ABSENCE_MS_MAX;
+  for (; ; await sleep(clock, POLL_MS)) {
+    const error = errorOf(await primary.request(["FINALIZE"], FINALIZE_MS));
+    if (!error?.includes(" is down: ") || clock.monotonicMs() > endMs) return error;
+  }
+}
+
 /** Returns the exit status. */
 async function finalize(
   camera: ClusterCamera,
@@ -153,8 +168,7 @@ async function finalize(
   }
   // A primary may have the format from an interrupted run, without a commit. So each one is asked in any case.
   for (const primary of primaries) {
-    const client = await camera.clientOf(primary);
-    const error = errorOf(await client.request(["FINALIZE"], FINALIZE_MS));
+    const error = await finalizeAt(await camera.clientOf(primary), environment.clock);
     if (error !== undefined)
       throw refusal(`${formatAddress(primary)} answers: ${error}`, "Then run this command again.");
   }
