@@ -65,6 +65,11 @@ test("FINALIZE is refused while a node of any set is older, or is down", () => {
   expect(refusal(nodeOf(3, "fail"))).toStartWith("ERR node n3 at h:3 is down: start it");
 });
 
+test("FINALIZE does not wait for a spare that is down", () => {
+  const sets = [setOf("a", [nodeOf(4)])];
+  expect(whyNotFinalize(new Topology(1, sets, undefined, [nodeOf(2, "fail")]))).toBeUndefined();
+});
+
 test.each(ALL)(
   "a log of format %d goes to the nodes that read it, and to no unknown one",
   (format) => {

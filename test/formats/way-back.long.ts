@@ -9,13 +9,14 @@ import { presencePath } from "../../src/cluster/coordination/paths.ts";
 import { FORMAT_MAX } from "../../src/wal/frame.ts";
 import { connect, connected } from "../cluster/coordination/zookeeper-harness.ts";
 import {
+  askAll,
   type ClusterProcess,
   DkvCluster,
   type DkvClusterOptions,
   until,
 } from "../support/dkv-cluster.ts";
 import { DKV } from "../support/dkv-program.ts";
-import { runCommand, runDkv } from "../support/managed-dkv.ts";
+import { ManagedDkv, runCommand, runDkv } from "../support/managed-dkv.ts";
 
 type Release = "old" | "new";
 
@@ -198,6 +199,19 @@ test("finalize waits for a node that answers but counts as down, as a restarted 
     expect(await finalizing).toMatchObject({ exitCode: 0, stderr: "" });
   } finally {
     await coordinator.close();
+  }
+});
+
+test("finalize does not ask again after any other refusal", async () => {
+  const server = await ManagedDkv.start();
+  try {
+    await askAll(server.port, [["ACL", "SETUSER", "default", "-finalize"]]);
+    const refused = await runDkv(["cluster", "finalize", "--yes", "-p", `${server.port}`]);
+    expect(refused).toMatchObject({ exitCode: 1, stderr: expect.stringContaining("NOPERM") });
+    const [stats] = await askAll(server.port, [["INFO", "commandstats"]]);
+    expect(stats).toMatch(/cmdstat_finalize:.*rejected_calls=1,/);
+  } finally {
+    await server.dispose();
   }
 });
 
