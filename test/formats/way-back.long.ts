@@ -123,6 +123,10 @@ test("an upgrade can be taken back until it is finalized, and the old release th
   expect(await replica.ask("FINALIZE")).toContain("is for the primary");
   await replica.kill();
   expect((await tool("finalize", "--yes")).stderr).toContain(`:${replica.port}) is down`);
+  // FINALIZE would succeed as long as the node's session lasts.
+  await until("that node has failed", async () =>
+    new RegExp(`:${replica.port}@.*fail`).test(`${await writer.askMap("NODES")}`),
+  );
   // A node that was killed and started again also fails for a moment, when its former session ends.
   await until("the primary refuses for that node", async () =>
     `${await writer.ask("FINALIZE")}`.includes(`:${replica.port} is down`),
