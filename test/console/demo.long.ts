@@ -124,8 +124,10 @@ describe("the playground's page", () => {
         return address.endsWith(`:${sets[0]!.writerPort}`) && sets[0]!.obstacle === undefined;
       });
       const { sets } = await calls.call<DemoState>("demo");
-      await calls.call("demo-kill", { setId: sets[0]!.id });
-      expect((await calls.post("demo-kill", { setId: sets[0]!.id })).status).toBe(409);
+      const kill = async () => (await calls.post("demo-kill", { setId: sets[0]!.id })).status;
+      // The node of the last round counts as down for a moment, when its former session ends.
+      await until("the writer is killed", async () => (await kill()) === 200);
+      expect(await kill()).toBe(409);
       await untilState(
         calls,
         "it writes",

@@ -81,7 +81,10 @@ describe.skipIf(MISSING !== "")("a set on small disks", () => {
       "the writer knows",
       async () => (await field(writer, "dkv", "cluster_healing")) === "refused",
     );
-    expect(await status()).toMatch(/takes no copy\. Free \S+ \S+ on its disk/);
+    // The node counts as down for a moment, when its former session ends.
+    await until("the status says what it lacks", async () =>
+      /takes no copy\. Free \S+ \S+ on its disk/.test(await status()),
+    );
     expect(await figure(away, "disk_tables_bytes")).toBeGreaterThan(95 * MIB);
   });
 
