@@ -31,17 +31,25 @@ export async function replyTo(page: Page, line: string): Promise<string | null> 
 
 export async function logsInAndOut(page: Page, server: HttpServer): Promise<void> {
   await server.ask("ACL", "SETUSER", "guest", "on", ">word", "~*", "+@read");
+  await sendLogin(page, "gu:est", "word");
+  await page.getByRole("alert").getByText("a user name with a colon").waitFor();
   await sendLogin(page, "guest", "wrong");
   await page.getByRole("alert").getByText("the password is wrong").waitFor();
+  // The next try replaces the password.
+  await page.keyboard.insertText("again");
+  expect(await page.getByLabel("Password").inputValue()).toBe("again");
   await screenshot(page, "login");
   await expectAccessible(page);
   await logIn(page, "guest", "word");
   await openTab(page, "Command line");
+  expect(await page.locator("[aria-label=Command]:focus").count()).toBe(1);
   expect(await replyTo(page, "SET a 1")).toStartWith("(error) NOPERM");
-  await server.ask("ACL", "DELUSER", "guest");
   await page.keyboard.insertText("SET of-guest 1");
-  await page.keyboard.press("Enter");
+  await server.ask("ACL", "DELUSER", "guest");
+  // The page's poll may open the login form first, and Enter would then send that form.
+  await page.evaluate("document.querySelector('form.terminal-input')?.requestSubmit()");
   await page.getByText("Your session has ended").waitFor();
+  expect(await page.locator("[autocomplete=username]:focus").count()).toBe(1);
   expect(await server.ask("EXISTS", "of-guest")).toBe(0);
   await logIn(page, "", "");
   expect(await page.getByRole("log").textContent()).not.toContain("NOPERM");
