@@ -78,7 +78,13 @@ describe.skipIf(MISSING !== "")("a log of a later format", () => {
     old.launch();
     await untilRefused(writer, old);
     expect(await textOf(writer, "SET", "other", "later")).toContain("OK");
-    expect(await textOf(old, "CLUSTER", "FAILOVER")).toContain("not a member");
+    // The writer may hear of the learner before the learner does.
+    let refusal = "";
+    await until("the old node knows its set", async () => {
+      refusal = await textOf(old, "CLUSTER", "FAILOVER");
+      return !refusal.includes("to a replica");
+    });
+    expect(refusal).toContain("not a member");
     expect([old.isRunning, formatOf(old)]).toEqual([true, 1]);
 
     await upgrade(old);
