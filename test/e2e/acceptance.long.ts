@@ -247,6 +247,11 @@ describe.skipIf(MISSING !== "")("acceptance: three copies, two asked for", () =>
       killed.launch();
       await untilAllRead([killed], [...keys, `new ${round}`], "v");
       expect(await askReplica(killed, ODD_READS)).toEqual(ODD_VALUES);
+      // It can forward those reads before it has entered its set.
+      await until(
+        "the node knows its set",
+        async () => (await field(killed, "dkv", "cluster_replication_factor")) !== "0",
+      );
       expect(await identityOf(killed)).toEqual({ ...before, flags: "myself,slave", slots: [] });
       await untilMembers(cluster, cluster.nodes);
     }

@@ -299,9 +299,13 @@ describe.skipIf(MISSING !== "")("the tools and a cluster of two sets with three 
     const done = await runTool(["cluster", "failover", ...entry, name]);
     expect([done.status, done.stderr]).toEqual([0, ""]);
     expect(done.stdout).toMatch(/^[0-9a-f]{8} \(127\.0\.0\.1:\d+\) is the writer of its set now/);
-    const [after] = (await status()).sets;
-    expect(after!.nodes[0]!["id"]).toBe(replica!["id"]);
-    expect(after!.epoch).toBeGreaterThan(set!.epoch);
+    const successor = cluster.nodes.find(({ port }) => port === replica!["port"])!;
+    expect(`${await successor.ask("ROLE")}`).toStartWith("master");
+    // The node that is asked may be of the other set, and hear of it later.
+    await until("the status shows the new writer", async () => {
+      const [after] = (await status()).sets;
+      return after!.nodes[0]!["id"] === replica!["id"] && after!.epoch > set!.epoch;
+    });
     const nobody = await runTool(["cluster", "failover", ...entry, "nobody"]);
     expect([nobody.status, nobody.stderr.split("\n")[0]]).toEqual([
       2,
