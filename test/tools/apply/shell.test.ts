@@ -4,6 +4,7 @@ import * as fs from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { PassThrough } from "node:stream";
+import { makeUntil } from "../../../scripts/start/waiting.ts";
 import { toolEnvironment } from "../../../src/app/tool-environment.ts";
 import { SystemClock } from "../../../src/base/clock.ts";
 import { LocalSystem } from "../../../src/base/process/local-system.ts";
@@ -35,7 +36,7 @@ done
 shift 3; exec "$@"`,
   systemctl: `for unit; do :; done; state="$ROOT/state-$unit"
 case $1$2 in
-  show-P) if [ "$3" = MainPID ]; then echo 0; else cat "$state" 2>/dev/null || echo inactive; fi ;;
+  show-P) if [ "$3" = MainPID ]; then cat "$ROOT/main" 2>/dev/null || echo 0; else cat "$state" 2>/dev/null || echo inactive; fi ;;
   show*) echo "ActiveState=$(cat "$state" 2>/dev/null)"; echo UnitFileState=enabled ;;
   start*) echo active >"$state" ;;
   stop*) rm -f "$state" ;;
@@ -247,6 +248,32 @@ describe("a session", () => {
       (await session.observeService(folder, service)).hasData,
       await session.moveDataAside(service),
     ]).toEqual([false, undefined]);
+  });
+
+  test("gives an emptied ZooKeeper server its role only after the guard has restarted it", async () => {
+    const data = (socket: Bun.Socket) => void socket.end("Mode: follower\n");
+    using server = Bun.listen({ hostname: "127.0.0.1", port: 0, socket: { data } });
+    const settings = `dataDir=.\nclientPort=${server.port}\nserver.2=127.0.0.1:1:${server.port}\n`;
+    put("etc/dkv-zookeeper/zoo.cfg", settings);
+    put("var/lib/dkv-zookeeper/myid", "1");
+    put("stand-ins/java", '#!/bin/sh\necho start >>"$ROOT/starts"; exec sleep 60');
+    put("starts", "");
+    const program = join(import.meta.dirname, "../../../deploy/debian/zookeeper");
+    await using guard = Bun.spawn([program, join(root, "etc/dkv-zookeeper/zoo.cfg")], {
+      cwd: join(root, "var/lib/dkv-zookeeper"),
+      env: variables(),
+    });
+    put("main", `${guard.pid}`);
+    const folder = folderWith({ "zoo.cfg": settings, myid: "1" });
+    const session = await open();
+    const roleAfter = async (starts: string) => {
+      await makeUntil(10_000)("the server starts", async () => read("starts") === starts);
+      return (await session.observeService(folder, folder.services[0]!)).role;
+    };
+    expect(await roleAfter("start\n")).toBeUndefined();
+    put("var/lib/dkv-zookeeper/version-2/snapshot.1", "");
+    put("var/lib/dkv-zookeeper/version-2/currentEpoch", "2");
+    expect(await roleAfter("start\nstart\n")).toBe("follower");
   });
 
   test("has a package of 0.11.0 judge the settings, before it is installed", async () => {

@@ -24,7 +24,10 @@ done`;
 /** PATH…: prints a line for each, with its SHA-256 if it exists. */
 export const HASH_FILES = `for file; do if [ -f "$file" ]; then sha256sum <"$file" | cut -c1-64; else echo; fi; done`;
 
-/** UNIT KIND DATA OWED_FILE ZOO_CFG: prints lines of name=value. */
+/**
+ * UNIT KIND DATA OWED_FILE ZOO_CFG: prints lines of name=value. ZooKeeper has no mode while the package's script is still the main
+ * process: the script is about to restart a server that has just received its copy.
+ */
 export const OBSERVE_SERVICE = `set +e
 systemctl show -p ActiveState -p UnitFileState "$1" || exit
 pid=$(systemctl show -P MainPID "$1")
@@ -33,7 +36,7 @@ echo "Owed=$(cat "$4" 2>/dev/null)"
 if [ "$2" = node ] && [ -e "$3/IDENTITY" ]; then echo Data=yes; echo "Identity=$(head -c 200 "$3/IDENTITY" | tr -d '\\n')"; fi
 [ "$2" = zookeeper ] && [ -e "$5" ] || exit 0
 if ls "$3/version-2" 2>/dev/null | grep -qE '^(snapshot|log)\\.'; then echo Data=yes; fi
-[ "$pid" != 0 ] || exit 0
+[ "$pid" != 0 ] && [ "$(cat "/proc/$pid/comm" 2>/dev/null)" != zookeeper ] || exit 0
 cfg=$5
 setting() { tr -d ' \\t\\r' <"$cfg" | sed -n "s/^$1=//p" | tail -n 1; }
 if [ -n "$(setting clientPort)" ]; then
