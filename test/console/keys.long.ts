@@ -611,11 +611,13 @@ describe.skipIf(!HAS_CHROMIUM)("the key browser", () => {
       await show(undefined, 4);
       await searchKeys(page, "k:777777");
       await page.getByRole("link", { name: /^k:777777/ }).waitFor();
-      // The second call waits, so the search is still running whatever the machine's speed.
+      // A fast machine scans all keys in one call. So the first call ends at its first match, and the second one waits.
       let calls = 0;
-      await page.route("**/api/keys-scan", (route) =>
-        ++calls === 2 ? undefined : route.continue(),
-      );
+      await page.route("**/api/keys-scan", (route) => {
+        if (++calls === 2) return undefined;
+        if (calls > 2) return route.continue();
+        return route.continue({ postData: { ...route.request().postDataJSON(), count: 1 } });
+      });
       await searchKeys(page, "*:12345[0-9]*");
       await until("the search waits", () => Promise.resolve(calls === 2));
       await look("searching");
