@@ -9,7 +9,7 @@ import {
   setDefaultTimeout,
   test,
 } from "bun:test";
-import type { Locator, Page } from "playwright-core";
+import type { Locator, Page, Route } from "playwright-core";
 import type { ConsoleNode } from "../../src/console/api/answers.ts";
 import { Loading } from "../../src/execution/loading.ts";
 import { HttpServer } from "../http/http-server.ts";
@@ -27,7 +27,7 @@ import {
   screenshot,
 } from "./browser.ts";
 import { ConsoleCalls, errorWith, openHttpPort } from "./calls.ts";
-import { replyTo } from "./tool-scenarios.ts";
+import { enterLine, replyTo } from "./tool-scenarios.ts";
 
 setDefaultTimeout(400_000);
 
@@ -146,6 +146,44 @@ describe.skipIf(!HAS_CHROMIUM)("a step before the browser's next frame", () => {
     await afterEffects();
     expect(await page.locator("header.top").count()).toBe(0);
     expect(await page.getByLabel("Password").count()).toBe(1);
+  });
+
+  test("the page does not ask for its session while the form is open", async () => {
+    const paths = await page
+      .getByRole("button", { name: "Log in" })
+      .evaluateHandle((leave: HTMLElement) => {
+        const paths: string[] = [];
+        window.fetch = new Proxy(window.fetch, {
+          apply(fetch, self, given) {
+            paths.push(given[0]);
+            return Reflect.apply(fetch, self, given);
+          },
+        });
+        leave.click();
+        return paths;
+      });
+    await afterEffects();
+    expect(await paths.jsonValue()).not.toContain("api/session");
+  });
+
+  test("a late refusal of the former login does not end the next session", async () => {
+    await server.ask("ACL", "SETUSER", "former", "on", ">word", "+@all");
+    await logIn(page, "former", "word");
+    await openTab(page, "Command line");
+    const held = Promise.withResolvers<Route>();
+    await page.route("**/api/lines", (route) =>
+      route.request().postData()!.includes("late") ? held.resolve(route) : route.continue(),
+    );
+    await enterLine(page, "ECHO late");
+    const route = await held.promise;
+    await logIn(page, "", "");
+    await server.ask("ACL", "DELUSER", "former");
+    await route.continue();
+    const refusal = (await route.request().response())!;
+    await refusal.finished();
+    await afterEffects();
+    expect(refusal.status()).toBe(401);
+    expect(await page.getByLabel("Password").count()).toBe(0);
   });
 });
 

@@ -250,6 +250,19 @@ describe("a session", () => {
     ]).toEqual([false, undefined]);
   });
 
+  test("gives a stopped ZooKeeper server no role, though another one answers at its port", async () => {
+    const data = (socket: Bun.Socket) => void socket.end("Mode: follower\n");
+    using other = Bun.listen({ hostname: "127.0.0.1", port: 0, socket: { data } });
+    const settings = `dataDir=.\nclientPort=${other.port}\n`;
+    put("etc/dkv-zookeeper/zoo.cfg", settings);
+    const folder = folderWith({ "zoo.cfg": settings, myid: "1" });
+    const session = await open();
+    const role = async () => (await session.observeService(folder, folder.services[0]!)).role;
+    expect(await role()).toBeUndefined();
+    put("main", `${process.pid}`);
+    expect(await role()).toBe("follower");
+  });
+
   test("gives an emptied ZooKeeper server its role only after the guard has restarted it", async () => {
     const data = (socket: Bun.Socket) => void socket.end("Mode: follower\n");
     using server = Bun.listen({ hostname: "127.0.0.1", port: 0, socket: { data } });
