@@ -191,7 +191,10 @@ test("finalize waits for a node that answers but counts as down, as a restarted 
       `${await primary.ask("FINALIZE")}`.includes("is down"),
     );
     const refused = await tool("finalize", "--yes");
-    expect(refused.stderr).toContain(`:${absent.port} is down`);
+    expect(refused.stdout).toMatch(new RegExp(`^Waiting for node .*:${absent.port}, [^\\n]*\\n$`));
+    expect(refused.stderr).toContain(`:${absent.port} has answered, but`);
+    expect(refused.stderr).toContain("`cluster check`");
+    expect(refused.stderr).not.toContain("FORGET");
     expect(refused.exitCode).toBe(1);
 
     await primary.ask("CONFIG", "RESETSTAT");
@@ -204,6 +207,25 @@ test("finalize waits for a node that answers but counts as down, as a restarted 
   } finally {
     await coordinator.close();
   }
+});
+
+test("a refusal of finalize says whether an earlier primary has closed the way back", async () => {
+  await found({ sets: 2, nodesPerSet: 1, writeQuorum: 1 }, ["new", "old"]);
+  await change([cluster.nodes[1]!], "new");
+  const refusalBy = async (set: number) => {
+    const { port } = (await status()).sets[set].nodes[0];
+    const node = cluster.nodes.find((each) => each.port === port)!;
+    await node.kill();
+    launch(node, "new", ["--rename-command", "FINALIZE", "OTHER"]);
+    await untilWritten();
+    const { exitCode, stderr } = await tool("finalize", "--yes");
+    expect(exitCode).toBe(1);
+    await change([node], "new");
+    return [stderr.includes("The way back is closed"), finalized().filter(Boolean).length];
+  };
+  expect(await refusalBy(0)).toEqual([false, 0]);
+  expect(await refusalBy(1)).toEqual([true, 1]);
+  expect(await refusalBy(0)).toEqual([true, 1]);
 });
 
 test("finalize does not ask again after any other refusal", async () => {

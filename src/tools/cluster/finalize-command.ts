@@ -1,7 +1,7 @@
 /** `cluster finalize`: ends an upgrade, and so closes the way back. Also what `cluster status` says about that way. */
 
 import type { Command } from "commander";
-import { type Clock, sleep } from "../../base/clock.ts";
+import { sleep } from "../../base/clock.ts";
 import { addConnectionOptions, type ConnectionFlags } from "../client/connection-options.ts";
 import { errorOf, formatAddress, type RespClient } from "../client/resp-client.ts";
 import type { ToolEnvironment } from "../environment.ts";
@@ -21,6 +21,7 @@ const FINALIZE_MS = 60_000;
 const ABSENCE_MS_MAX = 10_000;
 const POLL_MS = 200;
 const UNCHANGED = "Nothing has changed.";
+const AGAIN = "Then run this command again.";
 
 export interface WayBack {
   /** The highest format of any node's log. */
@@ -129,16 +130,38 @@ function primariesOf(picture: ClusterPicture): readonly AskedNode[] {
   return writers;
 }
 
+/** Returns the node that an error of FINALIZE calls down. */
+function absentIn(error: string | undefined): string | undefined {
+  return /^ERR (.+) is down: /.exec(error ?? "")?.[1];
+}
+
 /**
  * Returns the primary's error, if it refuses. All nodes have just answered, so one that counts as down will soon be back: a node
  * that was killed and started again does so for a moment, when its former session ends (cluster/node/registration.ts).
  */
-async function finalizeAt(primary: RespClient, clock: Clock): Promise<string | undefined> {
+async function finalizeAt(
+  primary: RespClient,
+  { clock, stdout }: ToolEnvironment,
+): Promise<string | undefined> {
   const endMs = clock.monotonicMs() + ABSENCE_MS_MAX;
-  for (; ; await sleep(clock, POLL_MS)) {
+  for (let tries = 0; ; tries++) {
     const error = errorOf(await primary.request(["FINALIZE"], FINALIZE_MS));
-    if (!error?.includes(" is down: ") || clock.monotonicMs() > endMs) return error;
+    const absent = absentIn(error);
+    if (absent === undefined || clock.monotonicMs() > endMs) return error;
+    if (tries === 0) stdout.write(`Waiting for ${absent}, which counts as down.\n`);
+    await sleep(clock, POLL_MS);
   }
+}
+
+function refusalBy(primary: AskedNode, error: string, isClosed: boolean): ToolError {
+  const absent = absentIn(error);
+  const closed = isClosed ? "The way back is closed already: a primary has the new format. " : "";
+  if (absent === undefined)
+    return refusal(`${formatAddress(primary)} answers: ${error}`, `${closed}${AGAIN}`);
+  return refusal(
+    `${absent} has answered, but ${formatAddress(primary)} counts it as down`,
+    `${closed}See with \`cluster check\` whether it has lost ZooKeeper. ${AGAIN}`,
+  );
 }
 
 /** Returns the exit status. */
@@ -167,10 +190,9 @@ async function finalize(
     }
   }
   // A primary may have the format from an interrupted run, without a commit. So each one is asked in any case.
-  for (const primary of primaries) {
-    const error = await finalizeAt(await camera.clientOf(primary), environment.clock);
-    if (error !== undefined)
-      throw refusal(`${formatAddress(primary)} answers: ${error}`, "Then run this command again.");
+  for (const [at, primary] of primaries.entries()) {
+    const error = await finalizeAt(await camera.clientOf(primary), environment);
+    if (error !== undefined) throw refusalBy(primary, error, at > 0 || primaries.some(hasLatest));
   }
   for (const line of formatLine(await camera.takeAny())) say(line);
   return EXIT_OK;
