@@ -71,8 +71,8 @@ const secondsOrMillis = fc.constantFrom(
   "",
 );
 const seconds = fc.constantFrom(..."1 0 -1 1000 99999999999 9223372036854775808 abc".split(" "));
-/** SET leaves a key that has expired already, which counts until somebody has noticed. */
-const laterSeconds = fc.constantFrom(..."0 -1 99999999999 9223372036854775808 abc".split(" "));
+/** SET gets no time in the past: such a key counts until somebody has noticed, and Redis 8.8 does not write it. */
+const laterTime = (time: string) => fc.constantFrom(time, "0", "-1", "9223372036854775808", "abc");
 /** In the year 2100. */
 const laterMillis = fc.constant("4102444800000");
 const millis = fc.oneof({ weight: 7, arbitrary: seconds }, { weight: 1, arbitrary: laterMillis });
@@ -84,8 +84,8 @@ const oneOf = (...words: string[]) => fc.constantFrom(...words).chain(anyCase);
 const setOption = fc.oneof(
   oneOf("NX", "XX", "GET", "KEEPTTL").map((word) => [word]),
   fc.tuple(oneOf("EX", "PX"), secondsOrMillis),
-  fc.tuple(oneOf("EXAT"), laterSeconds),
-  fc.tuple(oneOf("PXAT"), fc.oneof(laterSeconds, laterMillis)),
+  fc.tuple(oneOf("EXAT"), laterTime("99999999999")),
+  fc.tuple(oneOf("PXAT"), laterMillis.chain(laterTime)),
 );
 const getexOption = fc.oneof(
   oneOf("PERSIST").map((word) => [word]),
