@@ -611,10 +611,10 @@ export class Dispatcher {
     if (effect === "none") return undefined;
     const suspension = this.#authority.suspension ?? this.#heldFor(spec);
     if (suspension !== undefined) return suspension;
-    // EXEC writes nothing if a watched key has changed.
-    const isVoid = spec.name === "exec" && client.isWatchBroken;
+    // EXEC writes nothing if a watched key has changed. FINALIZE names a node that is down, which says more than NOREPLICAS.
+    const isExempt = spec.raisesFormat || (spec.name === "exec" && client.isWatchBroken);
     const held =
-      effect === "write" && !isVoid ? this.#authority.admit(client) : this.#authority.admitRead();
+      effect === "write" && !isExempt ? this.#authority.admit(client) : this.#authority.admitRead();
     if (held === undefined) this.effect = effect;
     return held;
   }
@@ -640,7 +640,7 @@ export class Dispatcher {
       placesOfKeys(spec, client.request).length === 0
     )
       return "read";
-    return spec.effect;
+    return spec.raisesFormat && this.#store.replica === undefined ? "write" : spec.effect;
   }
 
   /** Returns a promise if CLIENT PAUSE holds the command back. */

@@ -180,6 +180,8 @@ export class CommandSpec {
   readonly needsNode: boolean;
   /** Whether it may remove much data or interrupt many clients. The console asks before it runs. */
   readonly isDrastic: boolean;
+  /** Whether it writes a frame without records. It is never forwarded, but at a primary its reply is that of a write. */
+  readonly raisesFormat: boolean;
   /** What its reply reveals. EXEC is a read here; the dispatcher counts one with a write as a write. */
   readonly effect: Effect;
   readonly aclCategories: readonly string[];
@@ -242,6 +244,7 @@ export class CommandSpec {
     this.changesIndexes = own.changesIndexes(name);
     this.showsPrimary = own.showsPrimary(name);
     this.needsNode = own.needsNode(name);
+    this.raisesFormat = own.raisesFormat(name);
     this.isDrastic = own.isDrastic(name);
     this.actsOnConnection = own.actsOnConnection(name);
     this.effect = effectOf(this);

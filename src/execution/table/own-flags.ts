@@ -173,6 +173,7 @@ export function gatheringOf(name: string): Gathering | undefined {
   return GATHERINGS.find(([has]) => has(name))?.[1];
 }
 
+export const raisesFormat = among("finalize");
 export const isOfCluster = among("cluster|*");
 export const isForOrphans = among(
   "auth hello quit ping info shutdown cluster|myid cluster|recover",
