@@ -15,8 +15,9 @@ import {
   type DkvClusterOptions,
   until,
 } from "../support/dkv-cluster.ts";
-import { DKV } from "../support/dkv-program.ts";
+import { DKV, dkvWith } from "../support/dkv-program.ts";
 import { ManagedDkv, runCommand, runDkv } from "../support/managed-dkv.ts";
+import { TcpProxy } from "../support/tcp-proxy.ts";
 
 type Release = "old" | "new";
 
@@ -191,8 +192,10 @@ test("finalize waits for a node that answers but counts as down, as a restarted 
       `${await primary.ask("FINALIZE")}`.includes("is down"),
     );
     const refused = await tool("finalize", "--yes");
-    expect(refused.stdout).toMatch(new RegExp(`^Waiting for node .*:${absent.port}, [^\\n]*\\n$`));
-    expect(refused.stderr).toContain(`:${absent.port} has answered, but`);
+    expect(refused.stdout).toMatch(
+      new RegExp(`^Waiting for node \\w{8} \\(.*:${absent.port}\\), [^\\n]*\\n$`),
+    );
+    expect(refused.stderr).toContain(`:${absent.port}) has answered, but`);
     expect(refused.stderr).toContain("`cluster check`");
     expect(refused.stderr).not.toContain("FORGET");
     expect(refused.exitCode).toBe(1);
@@ -226,6 +229,65 @@ test("a refusal of finalize says whether an earlier primary has closed the way b
   expect(await refusalBy(0)).toEqual([false, 0]);
   expect(await refusalBy(1)).toEqual([true, 1]);
   expect(await refusalBy(0)).toEqual([true, 1]);
+
+  const [first, second] = cluster.nodes as [ClusterProcess, ClusterProcess];
+  const [done, rest] = formatOf(first) === NEW_FORMAT ? [first, second] : [second, first];
+  const refusal = async () =>
+    (await runDkv(["cluster", "finalize", "--yes", "-p", `${done.port}`])).stderr;
+  await rest.kill();
+  expect(await refusal()).toMatch(/ is down\n.*The way back is closed already: data needs dkv \d/);
+  launch(rest, "old");
+  await until("the older node is named", async () => / runs dkv /.test(await refusal()));
+  expect(await refusal()).toContain("The way back is closed");
+});
+
+test("finalize says what has become of the way back when its connection is lost", async () => {
+  const server = await ManagedDkv.start();
+  const proxy = await TcpProxy.start(server.port);
+  const finalizeWith = async (loss: "cut" | "cut on reply", isFinal = false) => {
+    proxy.refuse(false);
+    proxy.filter = (bytes) => {
+      if (!bytes.includes("FINALIZE")) return "pass";
+      proxy.refuse(isFinal);
+      return loss;
+    };
+    const words = ["cluster", "finalize", "--yes", "-p", `${proxy.port}`];
+    const { exitCode, stderr } = await runDkv(words);
+    return [exitCode, /The way back (is|may be) closed/.exec(stderr)?.[1]];
+  };
+  try {
+    await server.kill();
+    const place = ["--bind", "127.0.0.1", "--port", `${server.port}`, "--dir", server.directory];
+    server.spawn([...dkvWith(LATER_RELEASE), ...place]);
+    await server.ready();
+    expect(await finalizeWith("cut")).toEqual([1, undefined]);
+    expect(await finalizeWith("cut", true)).toEqual([1, "may be"]);
+    expect(await finalizeWith("cut on reply")).toEqual([1, "is"]);
+  } finally {
+    proxy.stop();
+    await server.dispose();
+  }
+});
+
+test("FINALIZE answers with the format only when that is committed", async () => {
+  const flags = ["--cluster-zookeeper-session-timeout", "10000"];
+  await found({ sets: 1, nodesPerSet: 2, writeQuorum: 2, flags }, ["new", "old"]);
+  await change([cluster.nodes[1]!], "new");
+  const writer = await cluster.writerOf("a");
+  const replica = cluster.nodes.find((node) => node !== writer)!;
+  await writer.ask("CONFIG", "SET", "cluster-quorum-timeout", "500");
+  replica.signal("SIGSTOP");
+  try {
+    expect(await writer.pipeline([["FINALIZE"], ["PING"]])).toEqual([
+      expect.stringMatching(/^-UNKNOWN /),
+      "PONG",
+    ]);
+    expect(formatOf(replica)).toBeLessThan(NEW_FORMAT);
+  } finally {
+    replica.signal("SIGCONT");
+  }
+  await until("it is committed", async () => (await writer.ask("FINALIZE")) === NEW_FORMAT);
+  expect(finalized()).toEqual([true, true]);
 });
 
 test("finalize does not ask again after any other refusal", async () => {

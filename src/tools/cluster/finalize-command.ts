@@ -2,6 +2,7 @@
 
 import type { Command } from "commander";
 import { sleep } from "../../base/clock.ts";
+import { FORMATS } from "../../base/record/formats.ts";
 import { addConnectionOptions, type ConnectionFlags } from "../client/connection-options.ts";
 import { errorOf, formatAddress, type RespClient } from "../client/resp-client.ts";
 import type { ToolEnvironment } from "../environment.ts";
@@ -21,7 +22,6 @@ const FINALIZE_MS = 60_000;
 const ABSENCE_MS_MAX = 10_000;
 const POLL_MS = 200;
 const UNCHANGED = "Nothing has changed.";
-const AGAIN = "Then run this command again.";
 
 export interface WayBack {
   /** The highest format of any node's log. */
@@ -37,6 +37,7 @@ export interface WayBack {
 const formatOf = ({ info }: AskedNode): number => Number(info.get("data_format") ?? 0);
 const latestOf = ({ info }: AskedNode): number => Number(info.get("data_format_latest") ?? 0);
 const oldestOf = ({ info }: AskedNode): string => info.get("data_oldest_version") ?? "";
+const sinceOf = ({ info }: AskedNode): string => info.get("data_format_latest_since") ?? "";
 const hasLatest = (node: AskedNode): boolean =>
   formatOf(node) > 0 && formatOf(node) === latestOf(node);
 
@@ -132,7 +133,8 @@ function primariesOf(picture: ClusterPicture): readonly AskedNode[] {
 
 /** Returns the node that an error of FINALIZE calls down. */
 function absentIn(error: string | undefined): string | undefined {
-  return /^ERR (.+) is down: /.exec(error ?? "")?.[1];
+  const [, id, address] = /^ERR node (\w+) at (.+) is down: /.exec(error ?? "") ?? [];
+  return id && `node ${shortId(id)} (${address})`;
 }
 
 /**
@@ -153,15 +155,68 @@ async function finalizeAt(
   }
 }
 
-function refusalBy(primary: AskedNode, error: string, isClosed: boolean): ToolError {
+function refusalBy(primary: AskedNode, error: string): ToolError {
   const absent = absentIn(error);
-  const closed = isClosed ? "The way back is closed already: a primary has the new format. " : "";
   if (absent === undefined)
-    return refusal(`${formatAddress(primary)} answers: ${error}`, `${closed}${AGAIN}`);
+    return refusal(
+      `${formatAddress(primary)} answers: ${error}`,
+      "When that is resolved, run this command again.",
+    );
   return refusal(
     `${absent} has answered, but ${formatAddress(primary)} counts it as down`,
-    `${closed}See with \`cluster check\` whether it has lost ZooKeeper. ${AGAIN}`,
+    "See with `cluster check` whether it has lost ZooKeeper. Then run this command again.",
   );
+}
+
+/** Returns a node whose data has the latest format that this tool or any node knows. */
+function finalizedIn(picture: ClusterPicture): AskedNode | undefined {
+  const latest = Math.max(FORMATS.at(-1)!.format, ...askedNodes(picture).map(latestOf));
+  return holdersIn(picture).find((node) => formatOf(node) === latest);
+}
+
+/** What a run knows about the way back when it fails. */
+interface Progress {
+  /** A node that has the latest format. */
+  finalized: AskedNode | undefined;
+  /** The last primary that FINALIZE was sent to. It may have raised its format even if it then refused, or did not answer. */
+  asked?: AskedNode;
+}
+
+/** Returns a sentence if the way back is closed, or may be. */
+async function warningOf(camera: ClusterCamera, progress: Progress): Promise<string | undefined> {
+  let { finalized, asked } = progress;
+  if (finalized === undefined && asked !== undefined) {
+    const { id } = asked;
+    const picture = await camera.takeAny().catch(() => undefined);
+    finalized = picture && finalizedIn(picture);
+    if (picture && holdersIn(picture).some((node) => node.id === id && formatOf(node) > 0))
+      asked = undefined;
+  }
+  if (finalized !== undefined)
+    return `The way back is closed already: data needs dkv ${sinceOf(finalized)} or later.`;
+  return (
+    asked &&
+    `The way back may be closed: \`cluster status\` shows that when ${formatAddress(asked)} answers.`
+  );
+}
+
+/** Returns true if the way back is closed already, or the operator agrees to close it. */
+async function agree(
+  picture: ClusterPicture,
+  primary: AskedNode,
+  environment: ToolEnvironment,
+  isAgreed: boolean,
+): Promise<boolean> {
+  const before = wayBackOf(picture)!;
+  if (before.isFinalized) return true;
+  environment.stdout.write(
+    `${wayBackText(before)}\nFinalizing raises it to format ${latestOf(primary)}. Versions before ${sinceOf(primary)} then refuse the data, and later backups of it.\n`,
+  );
+  if (!isAgreed && !canAsk(environment))
+    throw new ToolError("nothing was changed: finalizing needs your agreement", {
+      hint: "To close the way back, add --yes.",
+    });
+  return isAgreed || (await askAgreement(environment, "Close the way back?"));
 }
 
 /** Returns the exit status. */
@@ -172,28 +227,32 @@ async function finalize(
 ): Promise<number> {
   const say = (line: string) => environment.stdout.write(`${line}\n`);
   const picture = await camera.takeAny();
-  const primaries = primariesOf(picture);
-  const before = wayBackOf(picture)!;
-  if (!before.isFinalized) {
-    const { info } = primaries[0]!;
-    say(wayBackText(before));
-    say(
-      `Finalizing raises it to format ${info.get("data_format_latest")}. Versions before ${info.get("data_format_latest_since")} then refuse the data, and later backups of it.`,
-    );
-    if (!isAgreed && !canAsk(environment))
-      throw new ToolError("nothing was changed: finalizing needs your agreement", {
-        hint: "To close the way back, add --yes.",
-      });
-    if (!isAgreed && !(await askAgreement(environment, "Close the way back?"))) {
+  const progress: Progress = { finalized: finalizedIn(picture) };
+  try {
+    const primaries = primariesOf(picture);
+    if (!(await agree(picture, primaries[0]!, environment, isAgreed))) {
       say(UNCHANGED);
       return EXIT_NOT_DONE;
     }
+    // A primary may have the format from an interrupted run, without a commit. So each one is asked in any case.
+    for (const primary of primaries) {
+      const client = await camera.clientOf(primary);
+      progress.asked = primary;
+      const error = await finalizeAt(client, environment);
+      if (error !== undefined) throw refusalBy(primary, error);
+      progress.finalized = primary;
+    }
+    for (const line of formatLine(await camera.takeAny())) say(line);
+    return EXIT_OK;
+  } catch (error) {
+    if (!(error instanceof ToolError)) throw error;
+    const warning = await warningOf(camera, progress);
+    if (warning === undefined) throw error;
+    throw new ToolError(error.message, {
+      hint: `${warning}\n${error.hint}`.trimEnd(),
+      // Status 2 says that nothing was done.
+      exitCode: progress.asked === undefined ? error.exitCode : EXIT_FAILED,
+      cause: error,
+    });
   }
-  // A primary may have the format from an interrupted run, without a commit. So each one is asked in any case.
-  for (const [at, primary] of primaries.entries()) {
-    const error = await finalizeAt(await camera.clientOf(primary), environment);
-    if (error !== undefined) throw refusalBy(primary, error, at > 0 || primaries.some(hasLatest));
-  }
-  for (const line of formatLine(await camera.takeAny())) say(line);
-  return EXIT_OK;
 }
