@@ -19,6 +19,7 @@ import {
   type ClusterPicture,
 } from "../src/tools/cluster/cluster-picture.ts";
 import { headline, statusTable } from "../src/tools/cluster/cluster-report.ts";
+import { findingsIn, isGrave } from "../src/tools/cluster/picture-findings.ts";
 import { styleFor } from "../src/tools/terminal/text-table.ts";
 import { ToolError } from "../src/tools/tool-error.ts";
 import { ClusterDirectory, type ClusterShape, type Mode } from "./cluster-directory.ts";
@@ -30,6 +31,8 @@ const ROOT = join(import.meta.dirname, "..");
 const MAIN = join(ROOT, "src", "main.ts");
 const READY_MS_MAX = 120_000;
 const SHARE_MS_MAX = 600_000;
+/** A cluster that serves gets this long to become whole, too. */
+const SETTLE_MS_MAX = 20_000;
 const POLL_MS = 200;
 const PROGRESS_MS = 2000;
 const DIRECTORIES = { sharded: "data/cluster", plain: "data/plain" };
@@ -187,19 +190,23 @@ function overview(picture: ClusterPicture): string {
   return `${headline(picture, style)}\n\n${statusTable(picture, style)}`;
 }
 
-/** The first picture that is `wanted`; one that cannot be taken yet is not. */
+/** Returns a picture that is `wanted`. A node may still be starting then, so it waits a while for one without faults. */
 async function picturedWhen(
   camera: ClusterCamera,
   msMax: number,
   wanted: (picture: ClusterPicture) => boolean,
 ): Promise<ClusterPicture> {
   const deadline = performance.now() + msMax;
+  let settledMs: number | undefined;
   for (;;) {
     const dead = [zookeeper, ...nodes.values()].find((each) => each?.isRunning === false);
     if (dead !== undefined) throw new ToolError(`${dead.name} has ended:\n${dead.lastWords}`);
     try {
       const picture = await camera.take();
-      if (wanted(picture)) return picture;
+      if (wanted(picture)) {
+        settledMs ??= Math.min(deadline, performance.now() + SETTLE_MS_MAX);
+        if (performance.now() >= settledMs || !findingsIn(picture).some(isGrave)) return picture;
+      }
     } catch (error) {
       if (!(error instanceof ToolError)) throw error;
     }

@@ -1,15 +1,16 @@
 /** `npm run cluster` as somebody uses it who follows docs/tour.md: a cluster with a ZooKeeper, and one more set for it. */
 
 import { afterEach, expect, setDefaultTimeout, test } from "bun:test";
-import { mkdtempSync, rmSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { askAll } from "../support/dkv-cluster.ts";
+import { askAll, until } from "../support/dkv-cluster.ts";
 import { FollowedProcess } from "../support/followed-process.ts";
 import { freePorts } from "../support/ports.ts";
 import { whyNoZookeeper } from "../support/zookeeper.ts";
 
 const SCRIPT = join(import.meta.dir, "../../scripts/cluster.ts");
+const LATE_MS = 3000;
 const MISSING = whyNoZookeeper();
 if (MISSING !== "") console.log(`skipped: npm run cluster (${MISSING})`);
 
@@ -50,3 +51,29 @@ test.skipIf(MISSING !== "")(
     );
   },
 );
+
+test.skipIf(MISSING !== "")("the first overview waits for a node that starts late", async () => {
+  const port = freePorts(3, [181, 1000, 10_000]);
+  const words = [process.execPath, SCRIPT, "--dir", directory, "--port", `${port}`, "--sets", "1"];
+  const whole = "cluster ok: 1024 of 1024 slots served, 1 replica set, 3 nodes";
+  cluster = new FollowedProcess(words);
+  await cluster.says(whole);
+  await cluster.end("SIGINT");
+  cluster = new FollowedProcess(words);
+  await cluster.says("3 nodes at ports");
+  const { pid } = cluster.child;
+  const children = readFileSync(`/proc/${pid}/task/${pid}/children`, "utf8").trim().split(" ");
+  const late = Number(children.at(-1));
+  process.kill(late, "SIGSTOP");
+  try {
+    await until(
+      "the others serve",
+      async () => `${await askAll(port, [["SET", "a", "1"]])}` === "OK",
+    );
+    await Bun.sleep(LATE_MS);
+  } finally {
+    process.kill(late, "SIGCONT");
+  }
+  await cluster.says("In another terminal");
+  expect(cluster.output).toContain(whole);
+});
