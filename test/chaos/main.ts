@@ -165,7 +165,6 @@ function optionsOf(target: TargetName, directory: string): CampaignOptions {
 }
 
 function complain(verdict: Verdict, failures: readonly string[], directory: string): void {
-  for (const failure of failures) say(`\nfailure: ${failure}`);
   verdict.complaints.forEach(({ key, text, history }, index) => {
     const whole = `${text}\n${history}\n`;
     writeFileSync(join(directory, `${key.replaceAll(/\W+/g, "-")}.history`), `${key}: ${whole}`);
@@ -173,6 +172,9 @@ function complain(verdict: Verdict, failures: readonly string[], directory: stri
     const lines = (index === 0 ? whole : text).split("\n").map((line) => line.slice(0, COLUMNS));
     say(`\n${key}: ${lines.join("\n")}`);
   });
+  for (const { key, text } of verdict.complaints.slice(0, COMPLAINTS_SHOWN))
+    say(`wrong: ${key}: ${text.split("\n", 2).join(" ").slice(0, COLUMNS)}`);
+  for (const failure of failures) say(`failure: ${failure}`);
 }
 
 async function runInside(target: TargetName, directory: string): Promise<number> {
@@ -182,8 +184,9 @@ async function runInside(target: TargetName, directory: string): Promise<number>
   const report = summarize(options, result);
   const failed = result.history.failed.map((record) => `${JSON.stringify(record)}\n`);
   writeFileSync(join(directory, "failed-operations.jsonl"), failed.join(""));
-  complain(result.verdict, report.failures, directory);
   say(textOf(report));
+  // Last, since a CI may keep only the end of the output.
+  complain(result.verdict, report.failures, directory);
   if (values.json !== undefined) writeFileSync(values.json, `${JSON.stringify(report, null, 2)}\n`);
   return result.verdict.complaints.length + report.failures.length === 0 ? 0 : 1;
 }
