@@ -611,7 +611,7 @@ export class Dispatcher {
     if (effect === "none") return undefined;
     const suspension = this.#authority.suspension ?? this.#heldFor(spec);
     if (suspension !== undefined) return suspension;
-    // EXEC writes nothing if a watched key has changed. FINALIZE names a node that is down, which says more than NOREPLICAS.
+    // EXEC writes nothing if a watched key has changed. FINALIZE has written already, so NOREPLICAS would be untrue.
     const isExempt = spec.raisesFormat || (spec.name === "exec" && client.isWatchBroken);
     const held =
       effect === "write" && !isExempt ? this.#authority.admit(client) : this.#authority.admitRead();
@@ -640,7 +640,7 @@ export class Dispatcher {
       placesOfKeys(spec, client.request).length === 0
     )
       return "read";
-    return spec.raisesFormat && this.#store.replica === undefined ? "write" : spec.effect;
+    return spec.raisesFormat && client.work.hasPrepared(spec.name) ? "write" : spec.effect;
   }
 
   /** Returns a promise if CLIENT PAUSE holds the command back. */

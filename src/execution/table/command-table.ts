@@ -180,7 +180,7 @@ export class CommandSpec {
   readonly needsNode: boolean;
   /** Whether it may remove much data or interrupt many clients. The console asks before it runs. */
   readonly isDrastic: boolean;
-  /** Whether it writes a frame without records. It is never forwarded, but at a primary its reply is that of a write. */
+  /** Whether it writes a frame in work that is prepared under its name. It is never forwarded, but from then on counts as a write. */
   readonly raisesFormat: boolean;
   /** What its reply reveals. EXEC is a read here; the dispatcher counts one with a write as a write. */
   readonly effect: Effect;
