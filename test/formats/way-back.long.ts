@@ -24,6 +24,7 @@ type Release = "old" | "new";
 const EARLIER = process.env["DKV_TEST_EARLIER"];
 const LATER_RELEASE = join(import.meta.dirname, "../support/later-release.ts");
 const NEW_FORMAT = EARLIER === undefined ? FORMAT_MAX + 1 : FORMAT_MAX;
+const CLOSED = /The way back to versions before \d+\.\d+\.\d+ is closed\./;
 const OLD_DKV = EARLIER === undefined ? DKV : [EARLIER];
 
 /** Writes of each type and kind of record. `#` stands for the round. */
@@ -224,7 +225,7 @@ test("a refusal of finalize says whether an earlier primary has closed the way b
     const { exitCode, stderr } = await tool("finalize", "--yes");
     expect(exitCode).toBe(1);
     await change([node], "new");
-    return [stderr.includes("The way back is closed"), finalized().filter(Boolean).length];
+    return [CLOSED.test(stderr), finalized().filter(Boolean).length];
   };
   expect(await refusalBy(0)).toEqual([false, 0]);
   expect(await refusalBy(1)).toEqual([true, 1]);
@@ -235,10 +236,13 @@ test("a refusal of finalize says whether an earlier primary has closed the way b
   const refusal = async () =>
     (await runDkv(["cluster", "finalize", "--yes", "-p", `${done.port}`])).stderr;
   await rest.kill();
-  expect(await refusal()).toMatch(/ is down\n.*The way back is closed already: data needs dkv \d/);
+  expect((await refusal()).split("\n").slice(0, 2)).toEqual([
+    expect.stringMatching(/ is down$/),
+    expect.stringMatching(CLOSED),
+  ]);
   launch(rest, "old");
   await until("the older node is named", async () => / runs dkv /.test(await refusal()));
-  expect(await refusal()).toContain("The way back is closed");
+  expect(await refusal()).toMatch(CLOSED);
 });
 
 test("finalize says what has become of the way back when its connection is lost", async () => {
@@ -253,7 +257,8 @@ test("finalize says what has become of the way back when its connection is lost"
     };
     const words = ["cluster", "finalize", "--yes", "-p", `${proxy.port}`];
     const { exitCode, stderr } = await runDkv(words);
-    return [exitCode, /The way back (is|may be) closed/.exec(stderr)?.[1]];
+    expect(stderr).toContain("run this command again");
+    return [exitCode, /The way back .*(is|may be) closed/.exec(stderr)?.[1]];
   };
   try {
     await server.kill();
@@ -263,26 +268,73 @@ test("finalize says what has become of the way back when its connection is lost"
     expect(await finalizeWith("cut")).toEqual([1, undefined]);
     expect(await finalizeWith("cut", true)).toEqual([1, "may be"]);
     expect(await finalizeWith("cut on reply")).toEqual([1, "is"]);
+
+    let isDone = false;
+    proxy.filter = (bytes) => {
+      if (isDone) return "cut";
+      isDone = bytes.includes("FINALIZE");
+      return "pass";
+    };
+    expect(await runDkv(["cluster", "finalize", "-p", `${proxy.port}`])).toMatchObject({
+      exitCode: 0,
+      stdout: "The upgrade is finalized.\n",
+    });
   } finally {
     proxy.stop();
     await server.dispose();
   }
 });
 
-test("FINALIZE answers with the format only when that is committed", async () => {
-  const flags = ["--cluster-zookeeper-session-timeout", "10000"];
+test("finalize knows that a primary has closed the way back, also if all nodes are lost after that", async () => {
+  await found({ sets: 2, nodesPerSet: 1, writeQuorum: 1 }, ["new", "old"]);
+  await change([cluster.nodes[1]!], "new");
+  const { port } = (await status()).sets[1].nodes[0];
+  const second = cluster.nodes.find((node) => node.port === port)!;
+  const first = cluster.nodes.find((node) => node !== second)!;
+  let output = "";
+  const asking = Bun.spawn([...DKV, "cluster", "finalize", "-p", `${first.port}`], {
+    terminal: { data: (_, bytes) => (output += Buffer.from(bytes)) },
+  });
+  try {
+    await until("it asks", async () => output.includes("[y/N]"));
+    await second.ask("CLIENT", "PAUSE", "60000", "ALL");
+    asking.terminal!.write("y\n");
+    await until("the second primary is asked", async () =>
+      /blocked_clients:[1-9]|flags=b/.test(`${await second.ask("CLIENT", "LIST")}`),
+    );
+    await first.kill();
+    await second.kill();
+    expect(await asking.exited).toBe(1);
+    await until("it has said all", async () => output.includes("run this command again"));
+    expect(output).toMatch(CLOSED);
+  } finally {
+    asking.kill();
+    asking.terminal!.close();
+  }
+});
+
+test.each([
+  ["sharded", [expect.stringMatching(/^-UNKNOWN /), "PONG"]],
+  ["plain", []],
+])("FINALIZE answers with the format only when that is committed: %s", async (mode, inDoubt) => {
+  const flags = ["--cluster-mode", mode, "--cluster-zookeeper-session-timeout", "10000"];
   await found({ sets: 1, nodesPerSet: 2, writeQuorum: 2, flags }, ["new", "old"]);
   await change([cluster.nodes[1]!], "new");
   const writer = await cluster.writerOf("a");
   const replica = cluster.nodes.find((node) => node !== writer)!;
-  await writer.ask("CONFIG", "SET", "cluster-quorum-timeout", "500");
+  const finalize = () => writer.pipeline([["FINALIZE"], ["PING"]]);
+  await writer.ask("CONFIG", "SET", "cluster-quorum-timeout", "300");
   replica.signal("SIGSTOP");
   try {
-    expect(await writer.pipeline([["FINALIZE"], ["PING"]])).toEqual([
-      expect.stringMatching(/^-UNKNOWN /),
-      "PONG",
-    ]);
+    expect(await finalize()).toEqual(inDoubt);
     expect(formatOf(replica)).toBeLessThan(NEW_FORMAT);
+    // Writes are refused for the silent quorum before the node counts as down.
+    await until("the node is named", async () => {
+      const replies = await finalize();
+      if (`${replies[0]}`.includes(`:${replica.port} is down`)) return true;
+      expect(replies).toEqual(inDoubt);
+      return false;
+    });
   } finally {
     replica.signal("SIGCONT");
   }

@@ -2,7 +2,6 @@
 
 import type { Command } from "commander";
 import { sleep } from "../../base/clock.ts";
-import { FORMATS } from "../../base/record/formats.ts";
 import { addConnectionOptions, type ConnectionFlags } from "../client/connection-options.ts";
 import { errorOf, formatAddress, type RespClient } from "../client/resp-client.ts";
 import type { ToolEnvironment } from "../environment.ts";
@@ -40,6 +39,9 @@ const oldestOf = ({ info }: AskedNode): string => info.get("data_oldest_version"
 const sinceOf = ({ info }: AskedNode): string => info.get("data_format_latest_since") ?? "";
 const hasLatest = (node: AskedNode): boolean =>
   formatOf(node) > 0 && formatOf(node) === latestOf(node);
+
+const latestIn = (picture: ClusterPicture): number =>
+  Math.max(1, ...askedNodes(picture).map(latestOf));
 
 /** Spares have no data. */
 function holdersIn(picture: ClusterPicture): readonly AskedNode[] {
@@ -93,7 +95,7 @@ Until then the previous version can start again, and features that need the form
 Clients are served meanwhile. After an interruption, the same command continues.
 
 On a terminal you are asked whether to continue; elsewhere it needs --yes.
-Exit status: 0 finalized, 1 a node is older, is down or refuses, 2 nothing was done.
+Exit status: 0 finalized, 1 a node is older, is down, refuses or is lost meanwhile, 2 nothing was done.
 
 Example:
   ${command} cluster finalize -p 7000`,
@@ -121,7 +123,7 @@ function primariesOf(picture: ClusterPicture): readonly AskedNode[] {
       `${name(silent)} ${silent.problem === undefined ? "is down" : `refuses: ${silent.problem}`}`,
       "All nodes have to answer. Start it, or run `cluster forget` if it is gone for good.",
     );
-  const latest = Math.max(1, ...askedNodes(picture).map(latestOf));
+  const latest = latestIn(picture);
   const older = nodes.find((node) => latestOf(node) < latest);
   if (older !== undefined)
     throw refusal(`${name(older)} runs dkv ${older.info.get("dkv_version")}`, "Upgrade it first.");
@@ -168,9 +170,9 @@ function refusalBy(primary: AskedNode, error: string): ToolError {
   );
 }
 
-/** Returns a node whose data has the latest format that this tool or any node knows. */
+/** Returns a node whose data has the latest format that any node knows. */
 function finalizedIn(picture: ClusterPicture): AskedNode | undefined {
-  const latest = Math.max(FORMATS.at(-1)!.format, ...askedNodes(picture).map(latestOf));
+  const latest = latestIn(picture);
   return holdersIn(picture).find((node) => formatOf(node) === latest);
 }
 
@@ -182,18 +184,26 @@ interface Progress {
   asked?: AskedNode;
 }
 
+/** Returns undefined if no node answers. */
+function lookAgain(camera: ClusterCamera): Promise<ClusterPicture | undefined> {
+  return camera.takeAny().catch((error: unknown) => {
+    if (!(error instanceof ToolError)) throw error;
+    return undefined;
+  });
+}
+
 /** Returns a sentence if the way back is closed, or may be. */
 async function warningOf(camera: ClusterCamera, progress: Progress): Promise<string | undefined> {
   let { finalized, asked } = progress;
   if (finalized === undefined && asked !== undefined) {
     const { id } = asked;
-    const picture = await camera.takeAny().catch(() => undefined);
+    const picture = await lookAgain(camera);
     finalized = picture && finalizedIn(picture);
     if (picture && holdersIn(picture).some((node) => node.id === id && formatOf(node) > 0))
       asked = undefined;
   }
   if (finalized !== undefined)
-    return `The way back is closed already: data needs dkv ${sinceOf(finalized)} or later.`;
+    return `The way back to versions before ${sinceOf(finalized)} is closed.`;
   return (
     asked &&
     `The way back may be closed: \`cluster status\` shows that when ${formatAddress(asked)} answers.`
@@ -219,6 +229,29 @@ async function agree(
   return isAgreed || (await askAgreement(environment, "Close the way back?"));
 }
 
+/** Throws ToolError if one of them fails. */
+async function finalizeEach(
+  camera: ClusterCamera,
+  primaries: readonly AskedNode[],
+  environment: ToolEnvironment,
+  progress: Progress,
+): Promise<void> {
+  // A primary may have the format from an interrupted run, without a commit. So each one is asked in any case.
+  for (const primary of primaries) {
+    let error: string | undefined;
+    try {
+      const client = await camera.clientOf(primary);
+      progress.asked = primary;
+      error = await finalizeAt(client, environment);
+    } catch (lost) {
+      if (!(lost instanceof ToolError)) throw lost;
+      throw refusal(lost.message, "The upgrade is not finished: run this command again.");
+    }
+    if (error !== undefined) throw refusalBy(primary, error);
+    progress.finalized = primary;
+  }
+}
+
 /** Returns the exit status. */
 async function finalize(
   camera: ClusterCamera,
@@ -234,25 +267,15 @@ async function finalize(
       say(UNCHANGED);
       return EXIT_NOT_DONE;
     }
-    // A primary may have the format from an interrupted run, without a commit. So each one is asked in any case.
-    for (const primary of primaries) {
-      const client = await camera.clientOf(primary);
-      progress.asked = primary;
-      const error = await finalizeAt(client, environment);
-      if (error !== undefined) throw refusalBy(primary, error);
-      progress.finalized = primary;
-    }
-    for (const line of formatLine(await camera.takeAny())) say(line);
-    return EXIT_OK;
+    await finalizeEach(camera, primaries, environment, progress);
   } catch (error) {
     if (!(error instanceof ToolError)) throw error;
     const warning = await warningOf(camera, progress);
     if (warning === undefined) throw error;
-    throw new ToolError(error.message, {
-      hint: `${warning}\n${error.hint}`.trimEnd(),
-      // Status 2 says that nothing was done.
-      exitCode: progress.asked === undefined ? error.exitCode : EXIT_FAILED,
-      cause: error,
-    });
+    const { message, hint, exitCode } = error;
+    throw new ToolError(message, { hint: `${warning}\n${hint}`, exitCode });
   }
+  const after = await lookAgain(camera);
+  say((after && formatLine(after)[0]) ?? "The upgrade is finalized.");
+  return EXIT_OK;
 }
