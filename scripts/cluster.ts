@@ -204,8 +204,11 @@ async function picturedWhen(
     try {
       const picture = await camera.take();
       if (wanted(picture)) {
+        const isWhole = !findingsIn(picture).some(isGrave);
+        if (!isWhole && settledMs === undefined)
+          say(`it serves; waiting up to ${SETTLE_MS_MAX / 1000} s until it is whole`);
         settledMs ??= Math.min(deadline, performance.now() + SETTLE_MS_MAX);
-        if (performance.now() >= settledMs || !findingsIn(picture).some(isGrave)) return picture;
+        if (isWhole || performance.now() >= settledMs) return picture;
       }
     } catch (error) {
       if (!(error instanceof ToolError)) throw error;

@@ -4,13 +4,12 @@ import { afterEach, expect, setDefaultTimeout, test } from "bun:test";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { askAll, until } from "../support/dkv-cluster.ts";
+import { askAll } from "../support/dkv-cluster.ts";
 import { FollowedProcess } from "../support/followed-process.ts";
 import { freePorts } from "../support/ports.ts";
 import { whyNoZookeeper } from "../support/zookeeper.ts";
 
 const SCRIPT = join(import.meta.dir, "../../scripts/cluster.ts");
-const LATE_MS = 3000;
 const MISSING = whyNoZookeeper();
 if (MISSING !== "") console.log(`skipped: npm run cluster (${MISSING})`);
 
@@ -66,11 +65,7 @@ test.skipIf(MISSING !== "")("the first overview waits for a node that starts lat
   const late = Number(children.at(-1));
   process.kill(late, "SIGSTOP");
   try {
-    await until(
-      "the others serve",
-      async () => `${await askAll(port, [["SET", "a", "1"]])}` === "OK",
-    );
-    await Bun.sleep(LATE_MS);
+    await cluster.says("until it is whole");
   } finally {
     process.kill(late, "SIGCONT");
   }
