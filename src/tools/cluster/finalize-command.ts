@@ -273,7 +273,7 @@ async function finalize(
     const warning = await warningOf(camera, progress);
     if (warning === undefined) throw error;
     const { message, hint, exitCode } = error;
-    throw new ToolError(message, { hint: `${warning}\n${hint}`, exitCode });
+    throw new ToolError(message, { hint: `${warning}\n${hint}`, exitCode, cause: error });
   }
   const after = await lookAgain(camera);
   say((after && formatLine(after)[0]) ?? "The upgrade is finalized.");
