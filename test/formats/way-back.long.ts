@@ -329,12 +329,12 @@ test.each([
     expect(await finalize()).toEqual(inDoubt);
     expect(formatOf(replica)).toBeLessThan(NEW_FORMAT);
     // Writes are refused for the silent quorum before the node counts as down.
-    await until("the node is named", async () => {
-      const replies = await finalize();
-      if (`${replies[0]}`.includes(`:${replica.port} is down`)) return true;
-      expect(replies).toEqual(inDoubt);
-      return false;
+    const refusal = [expect.stringContaining(`:${replica.port} is down`), "PONG"];
+    await until("the node counts as down", async () => {
+      expect([inDoubt, refusal]).toContainEqual(await finalize());
+      return `${await writer.askMap("NODES")}`.includes("fail");
     });
+    expect(await finalize()).toEqual(refusal);
   } finally {
     replica.signal("SIGCONT");
   }
