@@ -342,6 +342,32 @@ test.each([
   expect(finalized()).toEqual([true, true]);
 });
 
+test("a format that only a former primary has got does not count as finalized", async () => {
+  const flags = [
+    "--cluster-quorum-timeout",
+    "1000",
+    "--cluster-zookeeper-session-timeout",
+    "10000",
+  ];
+  await found({ sets: 1, nodesPerSet: 3, writeQuorum: 2, flags }, ["new", "new", "old"]);
+  await change([cluster.nodes[2]!], "new");
+  const former = await cluster.writerOf("a");
+  const others = cluster.nodes.filter((node) => node !== former);
+  expect(await former.ask("SET", "kept", "1")).toBe("OK");
+  await Promise.all(others.map((node) => node.kill()));
+  expect(await former.ask("FINALIZE")).toStartWith("-UNKNOWN ");
+  await former.kill();
+  for (const node of others) launch(node, "old");
+  await cluster.untilServing();
+  await change([former], "new");
+  expect((await status()).data).toMatchObject({ format: NEW_FORMAT, isFinalized: false });
+
+  await change(others, "new");
+  expect(await tool("finalize", "--yes")).toMatchObject({ exitCode: 0, stderr: "" });
+  await until("all nodes have the format", async () => finalized().every(Boolean));
+  expect(await (await cluster.writerOf("kept")).ask("GET", "kept")).toBe("1");
+});
+
 test("finalize does not ask again after any other refusal", async () => {
   const server = await ManagedDkv.start();
   try {

@@ -25,7 +25,7 @@ const UNCHANGED = "Nothing has changed.";
 export interface WayBack {
   /** The highest format of any node's log. */
   readonly format: number;
-  /** True if all sets that have slots and answer have the latest format that their primaries read. */
+  /** True if all sets that have slots and answer have `format`, and their primaries read no later one. */
   readonly isFinalized: boolean;
   /** The oldest version of dkv that opens the directories of all nodes that report their format. */
   readonly oldestVersion: string;
@@ -37,8 +37,6 @@ const formatOf = ({ info }: AskedNode): number => Number(info.get("data_format")
 const latestOf = ({ info }: AskedNode): number => Number(info.get("data_format_latest") ?? 0);
 const oldestOf = ({ info }: AskedNode): string => info.get("data_oldest_version") ?? "";
 const sinceOf = ({ info }: AskedNode): string => info.get("data_format_latest_since") ?? "";
-const hasLatest = (node: AskedNode): boolean =>
-  formatOf(node) > 0 && formatOf(node) === latestOf(node);
 
 const latestIn = (picture: ClusterPicture): number =>
   Math.max(1, ...askedNodes(picture).map(latestOf));
@@ -58,9 +56,11 @@ export function wayBackOf(picture: ClusterPicture): WayBack | undefined {
   const sets = picture.sets.filter(({ slots }) => slots.length > 0);
   // The primary comes first. During a failover another node speaks for its set.
   const speakers = sets.flatMap(({ nodes }) => nodes.find(({ isReachable }) => isReachable) ?? []);
+  const format = Math.max(...told.map(formatOf));
+  const isFinal = (node: AskedNode) => formatOf(node) === format && latestOf(node) === format;
   return {
-    format: Math.max(...told.map(formatOf)),
-    isFinalized: (picture.isStandalone ? told : speakers).every(hasLatest),
+    format,
+    isFinalized: (picture.isStandalone ? told : speakers).every(isFinal),
     oldestVersion: oldestOf(newest),
     closedBy: newest.info.get("data_oldest_version_for")!,
   };
@@ -224,7 +224,7 @@ async function agree(
   );
   if (!isAgreed && !canAsk(environment))
     throw new ToolError("nothing was changed: finalizing needs your agreement", {
-      hint: "To close the way back, add --yes.",
+      hint: "To finalize, add --yes.",
     });
   return isAgreed || (await askAgreement(environment, "Close the way back?"));
 }
