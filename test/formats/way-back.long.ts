@@ -58,6 +58,10 @@ const finalized = () => cluster.nodes.map((node) => formatOf(node) === NEW_FORMA
 const tool = (name: string, ...flags: string[]) =>
   runDkv(["cluster", name, "-p", `${cluster.nodes[0]!.port}`, ...flags]);
 const status = async () => JSON.parse((await tool("status", "--json")).stdout);
+const portsTooOld = async () =>
+  [...(await tool("status")).stdout.matchAll(/:(\d+) runs dkv [\d.]+, which cannot read/g)]
+    .map(([, port]) => Number(port))
+    .sort();
 
 function launch(node: ClusterProcess, release: Release, flags: string[] = []): ClusterProcess {
   node.program = release === "old" ? EARLIER : undefined;
@@ -113,6 +117,7 @@ test("an upgrade can be taken back until it is finalized, and the old release th
     1,
     expect.stringContaining(`:${last.port}) runs dkv`),
   ]);
+  expect(await portsTooOld()).toEqual([]);
   await change([last], "new");
   await writeEverywhere();
   expect((await status()).data).toMatchObject({ format: oldFormat, isFinalized: false });
@@ -229,6 +234,7 @@ test("a refusal of finalize says whether an earlier primary has closed the way b
   };
   expect(await refusalBy(0)).toEqual([false, 0]);
   expect(await refusalBy(1)).toEqual([true, 1]);
+  expect((await status()).data).toMatchObject({ format: NEW_FORMAT, isFinalized: false });
   expect(await refusalBy(0)).toEqual([true, 1]);
 
   const [first, second] = cluster.nodes as [ClusterProcess, ClusterProcess];
@@ -361,11 +367,30 @@ test("a format that only a former primary has got does not count as finalized", 
   await cluster.untilServing();
   await change([former], "new");
   expect((await status()).data).toMatchObject({ format: NEW_FORMAT, isFinalized: false });
+  expect(await portsTooOld()).toEqual(others.map(({ port }) => port).sort());
 
   await change(others, "new");
+  expect(await portsTooOld()).toEqual([]);
   expect(await tool("finalize", "--yes")).toMatchObject({ exitCode: 0, stderr: "" });
   await until("all nodes have the format", async () => finalized().every(Boolean));
   expect(await (await cluster.writerOf("kept")).ask("GET", "kept")).toBe("1");
+});
+
+test("a format does not count as finalized while a node of the set is too old for it", async () => {
+  const flags = ["--cluster-zookeeper-session-timeout", "10000"];
+  await found({ sets: 1, nodesPerSet: 3, writeQuorum: 2, flags }, ["new", "new", "old"]);
+  await change([cluster.nodes[2]!], "new");
+  const writer = await cluster.writerOf("a");
+  const behind = cluster.nodes.findLast((node) => node !== writer)!;
+  // It counts as running until its session ends, so FINALIZE is committed without it.
+  await behind.kill();
+  expect(await writer.ask("FINALIZE")).toBe(NEW_FORMAT);
+  launch(behind, "old");
+  await until("it is named", async () => `${await portsTooOld()}` === `${behind.port}`);
+  expect((await status()).data).toMatchObject({ format: NEW_FORMAT, isFinalized: false });
+
+  await change([behind], "new");
+  expect((await status()).data).toMatchObject({ format: NEW_FORMAT, isFinalized: true });
 });
 
 test("finalize does not ask again after any other refusal", async () => {

@@ -25,13 +25,14 @@ import {
   statusTable,
 } from "./cluster-report.ts";
 import { watchCluster } from "./cluster-watch.ts";
-import { addFinalizeCommand, formatLine, wayBackOf } from "./finalize-command.ts";
+import { addFinalizeCommand } from "./finalize-command.ts";
 import { addMendCommand } from "./mend-command.ts";
 import { addModeCommand } from "./mode-command.ts";
 import { addMoveCommands } from "./move-commands.ts";
 import { failOver, forget, stop } from "./operator-actions.ts";
 import { causesIn, findingsIn, findingsText } from "./picture-findings.ts";
 import { addRecoverCommand, type RecoveryEnvironment } from "./recover-command.ts";
+import { wayBackLines, wayBackOf } from "./way-back.ts";
 
 interface ShowFlags extends ConnectionFlags {
   readonly json?: boolean;
@@ -96,7 +97,7 @@ const VIEWS: readonly {
       const head = [
         headline(picture, style, findings),
         ...backupLine(picture, findings, style),
-        ...formatLine(picture),
+        ...wayBackLines(picture),
         ...gatewayLine(picture),
       ];
       const parts = [

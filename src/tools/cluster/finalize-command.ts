@@ -1,4 +1,4 @@
-/** `cluster finalize`: ends an upgrade, and so closes the way back. Also what `cluster status` says about that way. */
+/** `cluster finalize`: ends an upgrade, and so closes the way back. */
 
 import type { Command } from "commander";
 import { sleep } from "../../base/clock.ts";
@@ -11,71 +11,25 @@ import { shortId, writerOf } from "./cluster-names.ts";
 import {
   type AskedNode,
   allNodes,
-  askedNodes,
   type ClusterCamera,
   type ClusterPicture,
   withCamera,
 } from "./cluster-picture.ts";
+import {
+  formatOf,
+  holdersIn,
+  latestIn,
+  latestOf,
+  sinceOf,
+  wayBackLines,
+  wayBackOf,
+  wayBackText,
+} from "./way-back.ts";
 
 const FINALIZE_MS = 60_000;
 const ABSENCE_MS_MAX = 10_000;
 const POLL_MS = 200;
 const UNCHANGED = "Nothing has changed.";
-
-export interface WayBack {
-  /** The highest format of any node's log. */
-  readonly format: number;
-  /** True if all sets that have slots and answer have `format`, and their primaries read no later one. */
-  readonly isFinalized: boolean;
-  /** The oldest version of dkv that opens the directories of all nodes that report their format. */
-  readonly oldestVersion: string;
-  /** What the versions before that one lack. */
-  readonly closedBy: string;
-}
-
-const formatOf = ({ info }: AskedNode): number => Number(info.get("data_format") ?? 0);
-const latestOf = ({ info }: AskedNode): number => Number(info.get("data_format_latest") ?? 0);
-const oldestOf = ({ info }: AskedNode): string => info.get("data_oldest_version") ?? "";
-const sinceOf = ({ info }: AskedNode): string => info.get("data_format_latest_since") ?? "";
-
-const latestIn = (picture: ClusterPicture): number =>
-  Math.max(1, ...askedNodes(picture).map(latestOf));
-
-/** Spares have no data. */
-function holdersIn(picture: ClusterPicture): readonly AskedNode[] {
-  return picture.isStandalone ? picture.others : allNodes(picture);
-}
-
-/** Returns undefined if no node with data reports its format: those before 0.13.0 do not. */
-export function wayBackOf(picture: ClusterPicture): WayBack | undefined {
-  const told = holdersIn(picture).filter((node) => formatOf(node) > 0);
-  const [newest] = told.toSorted((a, b) =>
-    oldestOf(b).localeCompare(oldestOf(a), "en", { numeric: true }),
-  );
-  if (newest === undefined) return undefined;
-  const sets = picture.sets.filter(({ slots }) => slots.length > 0);
-  // The primary comes first. During a failover another node speaks for its set.
-  const speakers = sets.flatMap(({ nodes }) => nodes.find(({ isReachable }) => isReachable) ?? []);
-  const format = Math.max(...told.map(formatOf));
-  const isFinal = (node: AskedNode) => formatOf(node) === format && latestOf(node) === format;
-  return {
-    format,
-    isFinalized: (picture.isStandalone ? told : speakers).every(isFinal),
-    oldestVersion: oldestOf(newest),
-    closedBy: newest.info.get("data_oldest_version_for")!,
-  };
-}
-
-function wayBackText({ format, isFinalized, oldestVersion, closedBy }: WayBack): string {
-  const state = isFinalized ? "finalized" : "not finalized";
-  return `data format ${format}, ${state}: dkv ${oldestVersion} or later opens it (${closedBy})`;
-}
-
-/** Returns the line of `cluster status`, if the format is known. */
-export function formatLine(picture: ClusterPicture): string[] {
-  const wayBack = wayBackOf(picture);
-  return wayBack === undefined ? [] : [wayBackText(wayBack)];
-}
 
 export function addFinalizeCommand(
   cluster: Command,
@@ -210,7 +164,7 @@ async function warningOf(camera: ClusterCamera, progress: Progress): Promise<str
   );
 }
 
-/** Returns true if the way back is closed already, or the operator agrees to close it. */
+/** Returns true if all sets are finalized already, or the operator agrees. */
 async function agree(
   picture: ClusterPicture,
   primary: AskedNode,
@@ -226,7 +180,10 @@ async function agree(
     throw new ToolError("nothing was changed: finalizing needs your agreement", {
       hint: "To finalize, add --yes.",
     });
-  return isAgreed || (await askAgreement(environment, "Close the way back?"));
+  return (
+    isAgreed ||
+    (await askAgreement(environment, finalizedIn(picture) ? "Continue?" : "Close the way back?"))
+  );
 }
 
 /** Throws ToolError if one of them fails. */
@@ -276,6 +233,6 @@ async function finalize(
     throw new ToolError(message, { hint: `${warning}\n${hint}`, exitCode, cause: error });
   }
   const after = await lookAgain(camera);
-  say((after && formatLine(after)[0]) ?? "The upgrade is finalized.");
+  say((after && wayBackLines(after)[0]) ?? "The upgrade is finalized.");
   return EXIT_OK;
 }
