@@ -160,7 +160,7 @@ async function warningOf(camera: ClusterCamera, progress: Progress): Promise<str
     return `The way back to versions before ${sinceOf(finalized)} is closed.`;
   return (
     asked &&
-    `The way back may be closed: \`cluster status\` shows that when ${formatAddress(asked)} answers.`
+    `The way back may be closed: when ${formatAddress(asked)} answers, see data_oldest_version in its INFO.`
   );
 }
 
@@ -173,17 +173,17 @@ async function agree(
 ): Promise<boolean> {
   const before = wayBackOf(picture)!;
   if (before.isFinalized) return true;
-  environment.stdout.write(
-    `${wayBackText(before)}\nFinalizing raises it to format ${latestOf(primary)}. Versions before ${sinceOf(primary)} then refuse the data, and later backups of it.\n`,
-  );
+  const isClosed = finalizedIn(picture) !== undefined;
+  const effect = isClosed
+    ? "Finalizing brings the other nodes to that format."
+    : `Finalizing raises it to format ${latestOf(primary)}. Versions before ${sinceOf(primary)} then refuse the data, and later backups of it.`;
+  environment.stdout.write(`${wayBackText(before)}\n${effect}\n`);
   if (!isAgreed && !canAsk(environment))
     throw new ToolError("nothing was changed: finalizing needs your agreement", {
       hint: "To finalize, add --yes.",
     });
-  return (
-    isAgreed ||
-    (await askAgreement(environment, finalizedIn(picture) ? "Continue?" : "Close the way back?"))
-  );
+  const question = isClosed ? "Continue?" : "Close the way back?";
+  return isAgreed || (await askAgreement(environment, question));
 }
 
 /** Throws ToolError if one of them fails. */

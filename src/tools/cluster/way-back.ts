@@ -7,7 +7,7 @@ import { type AskedNode, allNodes, askedNodes, type ClusterPicture } from "./clu
 export interface WayBack {
   /** The highest format of any node's log. */
   readonly format: number;
-  /** True if all sets that have slots and answer have `format`, no node is too old for it, and no primary reads a later one. */
+  /** True if all sets that have slots and answer have `format`, no node is too old for its set, and no primary reads a later one. */
   readonly isFinalized: boolean;
   /** The oldest version of dkv that opens the directories of all nodes that report their format. */
   readonly oldestVersion: string;
@@ -31,12 +31,15 @@ export function holdersIn(picture: ClusterPicture): readonly AskedNode[] {
 }
 
 /**
- * Returns the nodes that answer and cannot read `format`. They exist if they went back while the only node with that format was down.
+ * Returns the nodes that answer and cannot read the format of their set. They exist if they went back while the only node with it was down.
  * That node sends them nothing, so they cannot form a quorum with it as the primary.
  */
-function tooOldFor(picture: ClusterPicture, format: number): AskedNode[] {
+function tooOldIn({ sets }: ClusterPicture): AskedNode[] {
   const readBy = (node: AskedNode) => latestOf(node) || formatOfVersion(versionOf(node));
-  return holdersIn(picture).filter((node) => versionOf(node) !== "" && readBy(node) < format);
+  return sets.flatMap(({ nodes }) => {
+    const format = Math.max(...nodes.map(formatOf));
+    return nodes.filter((node) => versionOf(node) !== "" && readBy(node) < format);
+  });
 }
 
 /** Returns undefined if no node with data reports its format: those before 0.13.0 do not. */
@@ -54,8 +57,7 @@ export function wayBackOf(picture: ClusterPicture): WayBack | undefined {
   return {
     format,
     isFinalized:
-      (picture.isStandalone ? told : speakers).every(isFinal) &&
-      tooOldFor(picture, format).length === 0,
+      (picture.isStandalone ? told : speakers).every(isFinal) && tooOldIn(picture).length === 0,
     oldestVersion: oldestOf(newest),
     closedBy: newest.info.get("data_oldest_version_for")!,
   };
@@ -70,9 +72,9 @@ export function wayBackText({ format, isFinalized, oldestVersion, closedBy }: Wa
 export function wayBackLines(picture: ClusterPicture): string[] {
   const wayBack = wayBackOf(picture);
   if (wayBack === undefined) return [];
-  const warnings = tooOldFor(picture, wayBack.format).map(
+  const warnings = tooOldIn(picture).map(
     (node) =>
-      `${formatAddress(node)} runs dkv ${versionOf(node)}, which cannot read that format. Upgrade it, or a failover may stop its set.`,
+      `${formatAddress(node)} runs dkv ${versionOf(node)}, which cannot read the data of its set. Upgrade it, or a failover may stop that set.`,
   );
   return [wayBackText(wayBack), ...warnings];
 }
