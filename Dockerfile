@@ -1,7 +1,7 @@
 # A dkv node: the pinned Bun, the packages that running needs, src/. Everything else it needs is in /data, which belongs to
 # uid 999; the root may be read-only. PID 1 is Bun itself, so SIGTERM reaches it and a writer hands over before it ends.
 
-FROM node:22.16.0-bookworm-slim AS packages
+FROM node:26.15.1-bookworm-slim AS packages
 WORKDIR /opt/dkv
 COPY package.json package-lock.json ./
 # Bun is one of them; its install script puts the program for this machine's processor in place.

@@ -140,7 +140,7 @@ const CELLS: readonly Cell[] = [
 
 /** Sends `count` commands in pipelines. */
 async function sendAll(client: Redis, count: number, wordsAt: Cell["words"]): Promise<void> {
-  for (let at = 0; at < count; ) {
+  for (let at = 0; at < count;) {
     const batch = client.pipeline();
     for (const end = Math.min(count, at + PIPELINE); at < end; at++)
       batch.call(...(wordsAt(at) as [string]));

@@ -39,9 +39,7 @@ export interface MoveLoadReport {
 }
 
 export type LoadMessage =
-  | { type: "ready" }
-  | { type: "mark"; mark: LoadMark }
-  | { type: "report"; report: MoveLoadReport };
+  { type: "ready" } | { type: "mark"; mark: LoadMark } | { type: "report"; report: MoveLoadReport };
 
 export type LoadOrder = "mark" | "stop";
 

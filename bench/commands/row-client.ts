@@ -110,7 +110,7 @@ export class RowClient {
     const step = this.#steps.get(template) ?? new RowStep(template, size);
     this.#steps.set(template, step);
     const batches: { lane: number; bytes: Buffer; count: number; replies: Buffer[] }[] = [];
-    for (let start = 0; start < requests; ) {
+    for (let start = 0; start < requests;) {
       const key = start % size.keys;
       const end = Math.min(requests, start + this.#pipeline, start + size.keys - key);
       batches.push({

@@ -3,8 +3,7 @@
 import type { PacedReport, PacedSpec } from "./paced-load.ts";
 
 export type GeneratorOrder =
-  | { type: "prepare"; spec: PacedSpec }
-  | { type: "run"; port: number; stop: Int32Array };
+  { type: "prepare"; spec: PacedSpec } | { type: "run"; port: number; stop: Int32Array };
 
 export type GeneratorAnswer =
   | { type: "prepared" }

@@ -45,7 +45,7 @@ class Application {
   async write(rate: number, seconds: number): Promise<void> {
     const startMs = performance.now();
     let sent = 0;
-    for (let elapsed = 0; elapsed < seconds; ) {
+    for (let elapsed = 0; elapsed < seconds;) {
       await Bun.sleep(TICK_MS);
       elapsed = Math.min(seconds, (performance.now() - startMs) / 1000);
       for (; sent < elapsed * rate && this.pending < PENDING_MAX; sent++) {

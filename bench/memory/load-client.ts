@@ -108,7 +108,7 @@ export class LoadClient {
   }
 
   #onData(chunk: Buffer): void {
-    for (let at = 0; at < chunk.length; ) {
+    for (let at = 0; at < chunk.length;) {
       const end = this.#scanner.scan(chunk, at, chunk.length);
       const shownEnd = Math.min(
         end < 0 ? chunk.length : end,

@@ -107,7 +107,7 @@ async function send(): Promise<void> {
     const payload = [new Uint8Array(new SharedArrayBuffer(load.bytes)).fill(7)];
     const started = performance.now();
     const cpuBefore = cpuMicros();
-    for (let sent = 0; sent < load.count; ) {
+    for (let sent = 0; sent < load.count;) {
       let isFull = false;
       for (let i = 0; i < TURN_MESSAGES && sent < load.count && !isFull; i++) {
         if (link.send(DATA, payload)) sent++;

@@ -114,7 +114,7 @@ class Hostile {
 
   /** Goes round the keys, and once more from the first one after the last deletion. */
   async #refill(connection: Skimmer, deleting: Promise<void>): Promise<void> {
-    for (let isLast = false; ; ) {
+    for (let isLast = false; ;) {
       for (let from = 0; from < this.#spec.keys; from += REFILL_KEYS) {
         const reply = await connection.ask([this.#encodeRefill(from)]);
         this.#note("MSET", reply, reply.text === "OK");

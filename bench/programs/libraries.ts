@@ -9,7 +9,7 @@ import { SetupError, Violation } from "../harness.ts";
 import { BULLMQ } from "../scripts/workloads.ts";
 
 const HOST = "127.0.0.1";
-const IOREDIS = "ioredis@5.8.2";
+const IOREDIS = "ioredis@6.2.0";
 const USERS_PER_CALLER = 100;
 const JOB_TEXT = filler(2000);
 const SESSION_TEXT = filler(1000);
@@ -73,7 +73,7 @@ const bullmq: Program = {
 const sessions: Program = {
   operation:
     "connect-redis reads a session of 1 KB, then renews it, or saves it in one of five requests",
-  packages: ["connect-redis@10.0.0", "express-session@1.19.0", "redis@6.3.1"],
+  packages: ["connect-redis@11.0.0", "express-session@1.19.0", "redis@6.4.0"],
   async open(load, port) {
     const client = await load("redis")
       .createClient({ socket: { host: HOST, port } })
@@ -103,7 +103,7 @@ const sessions: Program = {
 
 const limiter: Program = {
   operation: "rate-limiter-flexible takes a point from a user's daily quota",
-  packages: ["rate-limiter-flexible@11.4.0", IOREDIS],
+  packages: ["rate-limiter-flexible@11.10.0", IOREDIS],
   async open(load, port) {
     const { Redis } = load("ioredis");
     const { RateLimiterRedis } = load("rate-limiter-flexible");

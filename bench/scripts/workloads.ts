@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { SetupError } from "../harness.ts";
 
-export const BULLMQ = "bullmq@6.7.6";
+export const BULLMQ = "bullmq@6.9.14";
 const USERS = 400;
 const START_MS = 1_800_000_000_000;
 

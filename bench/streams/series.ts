@@ -65,10 +65,10 @@ async function send(
 ): Promise<void> {
   const socket = connect(port, "127.0.0.1").setEncoding("latin1");
   const chunks = socket[Symbol.asyncIterator]();
-  for (let index = 0; index < count; ) {
+  for (let index = 0; index < count;) {
     const batch = Array.from({ length: Math.min(depth, count - index) }, () => requestOf(index++));
     socket.write(`${batch.join("")}${request("PING")}`);
-    for (let text = "\n"; !text.endsWith("+PONG\r\n"); ) {
+    for (let text = "\n"; !text.endsWith("+PONG\r\n");) {
       const { value = "\n-the connection has closed" } = await chunks.next();
       text = text.slice(-8) + value;
       if (text.includes("\n-")) throw new Error(/\n-(.*)/.exec(text)![1]);

@@ -175,7 +175,7 @@ export function follow(load: StreamLoad): Promise<LoadResult> {
   const add = encode("XADD", KEY, "*", ...FIELDS);
   const read = endingWithId("XREAD", "BLOCK", "0", "STREAMS", KEY);
   return timed({ ...load, connections: READERS + 1 }, async (connection, index) => {
-    for (let left = load.requests, last = "0"; left > 0; ) {
+    for (let left = load.requests, last = "0"; left > 0;) {
       const count = Math.min(left, load.pipeline);
       const ids = await (index === READERS
         ? connection.ask(add.repeat(count), count)

@@ -86,7 +86,7 @@ export class VectorServer {
   /** Resolves when sweeps and merges have ended. */
   async rest(): Promise<void> {
     const { process } = this;
-    for (let isBusy = true; isBusy; ) {
+    for (let isBusy = true; isBusy;) {
       const logBytes = await process.logBytes();
       const seconds = process.cpuSeconds();
       await Bun.sleep(REST_MS);

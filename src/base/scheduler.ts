@@ -84,7 +84,7 @@ interface Queue {
 /** Returns the index of the first waiter that is due later. */
 const placeOf = (waiters: readonly Waiter[], dueBytes: number): number => {
   let low = 0;
-  for (let high = waiters.length; low < high; ) {
+  for (let high = waiters.length; low < high;) {
     const middle = (low + high) >>> 1;
     if (waiters[middle]!.dueBytes <= dueBytes) low = middle + 1;
     else high = middle;

@@ -207,7 +207,7 @@ export class Topology {
 
   #findRuns(): SlotRun[] {
     const runs: SlotRun[] = [];
-    for (let start = 0; start < SLOT_COUNT; ) {
+    for (let start = 0; start < SLOT_COUNT;) {
       let end = start;
       while (end + 1 < SLOT_COUNT && this.#owners[end + 1] === this.#owners[start]) end++;
       const set = this.ownerOf(start);

@@ -9,20 +9,7 @@ const PRINTED = "g$lshzxetdanocKEmSTIV";
 const ALL = "g$lshzxetd";
 
 export type EventClass =
-  | "g"
-  | "$"
-  | "l"
-  | "s"
-  | "h"
-  | "z"
-  | "x"
-  | "e"
-  | "t"
-  | "d"
-  | "n"
-  | "m"
-  | "o"
-  | "c";
+  "g" | "$" | "l" | "s" | "h" | "z" | "x" | "e" | "t" | "d" | "n" | "m" | "o" | "c";
 
 export function eventBit(letter: string): number {
   return 1 << LETTERS.indexOf(letter);

@@ -27,8 +27,7 @@ export const READ_FROM_DIR = [
 
 /** dkv's own directives start at the working directory. */
 type PathDirective =
-  | (typeof READ_FROM_DIR)[number]
-  | `zookeeper-tls-${"cert" | "key" | "ca-cert"}-file`;
+  (typeof READ_FROM_DIR)[number] | `zookeeper-tls-${"cert" | "key" | "ca-cert"}-file`;
 
 function locate(config: ConfigValues, name: PathDirective): { path: string; warning?: string } {
   const given = config.get(name);

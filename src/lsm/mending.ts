@@ -189,7 +189,7 @@ async function fetchHoles(
   let bytes = 0;
   for (const hole of damage.holes) {
     const pieces: Uint8Array[] = [];
-    for (let { from } = hole; !isEmptyRange({ from, to: hole.to }); ) {
+    for (let { from } = hole; !isEmptyRange({ from, to: hole.to });) {
       const question = { since, from, to: hole.to, filter: damage.filter };
       const answer: RangeAnswer | undefined = await source.ask(encodeQuestion(question), (each) =>
         decodeAnswer(each, question),

@@ -35,11 +35,11 @@ export const decompress = (
   end: number,
 ): void => {
   let filled = start;
-  for (let at = from; at < to; ) {
+  for (let at = from; at < to;) {
     const control = source[at++]!;
     if (control < LITERALS_MAX) {
       if (control >= to - at || control >= end - filled) throw BAD_FORMAT;
-      for (const last = at + control; at <= last; ) target[filled++] = source[at++]!;
+      for (const last = at + control; at <= last;) target[filled++] = source[at++]!;
       continue;
     }
     let count = control >>> 5;

@@ -109,7 +109,7 @@ export class ReplySplitter {
 
   /** Takes `chunk`: replies may be views of it. */
   push(chunk: Buffer): void {
-    for (let start = 0; start < chunk.length; ) {
+    for (let start = 0; start < chunk.length;) {
       const end = this.#scanner.scan(chunk, start, chunk.length);
       if (end < 0) {
         this.#parts.push(chunk.subarray(start));

@@ -115,13 +115,7 @@ export interface BackupHold extends TableHold {
 
 /** "disk" and "damage" keep merges from running. "replica": the merges of a replica are behind, which slows no writer. */
 export type SlowCause =
-  | "compaction"
-  | "flush"
-  | "eviction"
-  | "disk"
-  | "damage"
-  | "replica"
-  | "healing";
+  "compaction" | "flush" | "eviction" | "disk" | "damage" | "replica" | "healing";
 
 export interface CompactReport {
   readonly state: "started" | "running" | FullOutcome;

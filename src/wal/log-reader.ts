@@ -121,7 +121,7 @@ function announcedEnd(arena: ArenaViews, end: number, skipped: number): number {
 
 function isSound(views: ArenaViews, { bytes }: FrameBytes): boolean {
   const end = bytes.byteOffset + bytes.length;
-  for (let at = bytes.byteOffset; ; ) {
+  for (let at = bytes.byteOffset; ;) {
     const length = frameLengthAt(views, at, end);
     if (length === 0) return false;
     at += length;
@@ -141,7 +141,7 @@ async function readFile(
   const rest = segment.writtenEnd - mark.offset;
   segment.beginRead();
   try {
-    for (let size = Math.max(bytesMax, FILE_READ_BYTES_MIN); ; ) {
+    for (let size = Math.max(bytesMax, FILE_READ_BYTES_MIN); ;) {
       const views = newViews(Math.min(size, rest));
       const read = await segment.file.readAsync(views.bytes, mark.offset);
       const frames = framesIn(views, 0, read, wanted);

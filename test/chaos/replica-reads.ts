@@ -27,7 +27,7 @@ export class ReplicaReads {
   }
 
   async #watch(node: LabNode): Promise<void> {
-    for (let isLast = false; !isLast; ) {
+    for (let isLast = false; !isLast;) {
       await Bun.sleep(POLL_MS);
       isLast = this.#isStopping;
       const info = `${await command(node, "INFO", "server", "stats").catch(String)}`;

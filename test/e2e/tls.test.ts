@@ -284,7 +284,7 @@ describe("a new certificate", () => {
     const load = async (key: string) => {
       const connection = await open();
       const requests = Buffer.concat(Array.from({ length: 8 }, () => encodeRequest(["INCR", key])));
-      for (let count = 0; isLoading; ) {
+      for (let count = 0; isLoading;) {
         connection.send(requests);
         for (let i = 0; i < 8; i++) expect(await nextValue(connection)).toBe(++count);
       }

@@ -61,7 +61,7 @@ async function echo(path: string, request: Request): Promise<Response> {
 function answersOf(output: string): string[] {
   const answers: string[] = [];
   const head = /HTTP\/1\.1 (\d{3}) [^\r\n]+\r\n((?:[\w-]+: [^\r\n]*\r\n)*)\r\n/y;
-  for (let at = 0; at < output.length; ) {
+  for (let at = 0; at < output.length;) {
     head.lastIndex = at;
     const [, status, fields] = head.exec(output)!;
     at = head.lastIndex + Number(/^content-length: (\d+)/m.exec(fields!)?.[1] ?? 0);

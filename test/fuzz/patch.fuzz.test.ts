@@ -73,7 +73,7 @@ test(
       const end = 1 + random(bytes.length);
       if (!areEntries(bytes, 0, end)) continue;
       accepted++;
-      for (entry.open(bytes, 0, end); entry.next(); )
+      for (entry.open(bytes, 0, end); entry.next();)
         expect(entry.start <= entry.end && entry.end <= end, `seed ${SEED}`).toBe(true);
       expect(entry.end, `seed ${SEED}`).toBe(end);
     }

@@ -61,7 +61,7 @@ function unescapeAt(text: string, at: number): [string, number] {
 
 export function unescapeBytes(text: string): string {
   let out = "";
-  for (let at = 0; at < text.length; ) {
+  for (let at = 0; at < text.length;) {
     const [character, next] = unescapeAt(text, at);
     out += character;
     at = next;
@@ -134,7 +134,7 @@ export function sortReply(reply: Uint8Array): Uint8Array {
   if (!/^[*~>]\d/.test(text)) return reply;
   const head = text.indexOf("\r\n") + 2;
   const items: string[] = [];
-  for (let at = head; at < reply.length; ) {
+  for (let at = head; at < reply.length;) {
     const end = replyEnd(reply, at);
     items.push(Buffer.from(sortReply(reply.slice(at, end))).toString("latin1"));
     at = end;
@@ -224,7 +224,7 @@ export async function run(section: Section, stage: Stage): Promise<string[]> {
   const out: string[] = [];
   try {
     await player.ask(["FLUSHALL"]);
-    for (let at = 0; at < section.lines.length; ) {
+    for (let at = 0; at < section.lines.length;) {
       const line = section.lines[at++]!;
       out.push(line);
       const exchange = EXCHANGE.exec(line);

@@ -83,7 +83,7 @@ export class CacheRig {
     visit: (key: Key) => unknown,
     store = this.store,
   ): Promise<void> {
-    for (let at = 0; at < keys.length; ) {
+    for (let at = 0; at < keys.length;) {
       const unit: Key[] = [];
       for (let bytes = 0; bytes < UNIT_BYTES && unit.length < UNIT_KEYS && at < keys.length; at++) {
         unit.push(keys[at]!);

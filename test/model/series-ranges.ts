@@ -64,7 +64,7 @@ export const startOf = ({ duration, alignment }: Grid, time: number): number =>
 /** Returns the number of points before `time`. */
 export function rankOf(points: readonly Point[], time: number): number {
   let low = 0;
-  for (let high = points.length; low < high; ) {
+  for (let high = points.length; low < high;) {
     const middle = (low + high) >> 1;
     if (points[middle]![0] < time) low = middle + 1;
     else high = middle;

@@ -74,7 +74,7 @@ function mayNotBePassedOn(words: string[]): boolean {
 
 async function replay(feed: RawConnection, commands: Buffer): Promise<void> {
   feed.send(Buffer.concat([commands, Buffer.from("ECHO replayed\r\n")]));
-  for (let reply = ""; reply !== "$8\r\nreplayed\r\n"; ) {
+  for (let reply = ""; reply !== "$8\r\nreplayed\r\n";) {
     reply = Buffer.from((await feed.reply())!).toString("latin1");
     if (reply.startsWith("-")) throw new Error(`seed ${SEED}: ${reply}`);
   }

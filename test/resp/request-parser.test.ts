@@ -152,14 +152,14 @@ describe("RequestParser", () => {
     const length = LARGE_ARGUMENT_BYTES + 10;
     parser.feed(latin1(`*2\r\n$3\r\nSET\r\n$${length}\r\n`));
     expect(parser.next(request)).toBe(ParseStatus.INCOMPLETE);
-    for (let at = 0; at < length; ) {
+    for (let at = 0; at < length;) {
       const size = Math.min(length - at, at % 3 === 0 ? 17 : 10);
       parser.feed(Buffer.alloc(size, at % 251));
       expect(parser.next(request)).toBe(ParseStatus.INCOMPLETE);
       at += size;
     }
     const expected = Buffer.alloc(length);
-    for (let at = 0; at < length; ) {
+    for (let at = 0; at < length;) {
       const size = Math.min(length - at, at % 3 === 0 ? 17 : 10);
       expected.fill(at % 251, at, at + size);
       at += size;

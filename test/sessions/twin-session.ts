@@ -250,7 +250,7 @@ export class TwinServers {
       return !/flags=\w*b/.test(line) || ENDLESS.test(line) || twin.waitsForEver;
     };
     const endMs = performance.now() + SETTLE_MS_MAX;
-    for (let rests = 0; rests < 3; ) {
+    for (let rests = 0; rests < 3;) {
       if (performance.now() > endMs)
         throw new Error(`Redis does not rest: ${[...this.#clients.values()].join("\n")}`);
       this.#clients = await this.#list(this.#redis, false);
@@ -264,7 +264,7 @@ export class TwinServers {
     const doubts = this.#doubtsOf(actor, before, requests);
     const endMs = performance.now() + SETTLE_MS_MAX;
     // The questions of CLIENT LIST follow what the actor's node has forwarded, so they wait for that.
-    for (let matches = 0; matches < 2; ) {
+    for (let matches = 0; matches < 2;) {
       const difference = this.#difference(await this.#list(this.#nodes[actor.node]!, true), doubts);
       matches = difference === undefined ? matches + 1 : 0;
       if (difference !== undefined && performance.now() > endMs) throw new Error(difference);

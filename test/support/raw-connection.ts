@@ -6,12 +6,7 @@
 import { latin1Of } from "../../src/base/bytes/bytes.ts";
 
 export type ReplyValue =
-  | string
-  | number
-  | boolean
-  | null
-  | readonly ReplyValue[]
-  | ReadonlyMap<ReplyValue, ReplyValue>;
+  string | number | boolean | null | readonly ReplyValue[] | ReadonlyMap<ReplyValue, ReplyValue>;
 
 const REPLY_TIMEOUT_MS = 90_000;
 const CR = 13;

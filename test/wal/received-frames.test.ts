@@ -52,7 +52,7 @@ class Fixture {
 
   async frames(from: number, to = Number.POSITIVE_INFINITY, bytesMax = 1 << 20): Promise<Buffer> {
     const parts: Buffer[] = [];
-    for (let next = from; next <= Math.min(to, this.log.writtenIndex); ) {
+    for (let next = from; next <= Math.min(to, this.log.writtenIndex);) {
       const frames = (await this.log.readFrames(next, to, bytesMax))!;
       expect(frames.first).toBe(next);
       parts.push(Buffer.from(frames.bytes));

@@ -5,7 +5,7 @@ import { run } from "../compose/engine.ts";
 
 const DEBIAN = ["haproxy", "ruby-sidekiq"];
 const PYTHON = ["celery[redis]==5.7.0"];
-const NPM = ["bullmq@6.7.6", "ioredis@5"];
+const NPM = ["bullmq@6.9.14", "ioredis@6.2.0"];
 
 export class Packages {
   readonly #directory: string;

@@ -62,7 +62,7 @@ export class ListHistory {
     for (const name of names.sort()) {
       const arena = readArena(join(directory, name));
       if (arena === undefined) continue;
-      for (let start = SEGMENT_HEADER_BYTES; ; ) {
+      for (let start = SEGMENT_HEADER_BYTES; ;) {
         const length = frameLengthAt(arena, start, arena.bytes.length);
         if (length === 0) break;
         this.#addFrame(arena, start);

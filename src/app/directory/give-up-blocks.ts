@@ -153,7 +153,7 @@ async function indexLabels(
 
 async function flush({ store, parts }: OpenedStore): Promise<void> {
   const { segments, lsm, log } = parts;
-  for (const end = log.nextSequence; lsm.flushedSequence < end; ) {
+  for (const end = log.nextSequence; lsm.flushedSequence < end;) {
     segments.flushAll();
     await store.nextTurn();
     await segments.flush();

@@ -53,7 +53,7 @@ function lastFrameOf(fileSystem: FileSystem, folder: string): NodeMembership["la
     const arena = newViews(Math.ceil(bytes.length / 8) * 8);
     arena.bytes.set(bytes);
     let last: NodeMembership["last"];
-    for (let at = SEGMENT_HEADER_BYTES; ; ) {
+    for (let at = SEGMENT_HEADER_BYTES; ;) {
       const length = frameLengthAt(arena, at, bytes.length);
       if (length === 0) break;
       const { index, clockMs } = readFrame(arena, at);

@@ -100,7 +100,7 @@ export class RecoveryLinks {
       Promise.all([...nodes].map((node) => ask(this.#addressOf(node), node.id)));
     await Promise.all(named.map((address) => ask(address)));
     await askAll(announced);
-    for (let asked = 0; asked < found.length; ) {
+    for (let asked = 0; asked < found.length;) {
       asked = found.length;
       await askAll(knownNodes(found.map(({ report }) => report)).values());
     }

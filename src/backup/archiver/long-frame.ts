@@ -50,7 +50,7 @@ export class LongFrame {
 
   hasItsChecksum(xxhash: XXHashAPI): boolean {
     const checksum = xxhash.create64();
-    for (let at = COVERED_FROM; at < this.bytes; ) {
+    for (let at = COVERED_FROM; at < this.bytes;) {
       const piece = this.read(at, Math.min(this.bytes, at + HASHED_BYTES_MAX));
       checksum.update(piece);
       at += piece.length;
@@ -63,7 +63,7 @@ export class LongFrame {
     const { header } = this;
     const { words } = this.#buffer;
     const kept: Uint8Array[] = [header.bytes];
-    for (let start = FRAME_HEADER_BYTES; start < this.bytes; ) {
+    for (let start = FRAME_HEADER_BYTES; start < this.bytes;) {
       const { length } = this.read(start, this.bytes);
       let at = 0;
       for (; at + RECORD_HEADER_BYTES <= length; at += recordBytesAt(words, at)) {

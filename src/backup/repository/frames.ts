@@ -55,7 +55,7 @@ export function eachArchivedFrame(
   frames: ArenaViews,
   visit: (start: number, end: number) => void,
 ): void {
-  for (let start = 0; start < frames.bytes.length; ) {
+  for (let start = 0; start < frames.bytes.length;) {
     const end = start + (frames.words[(start >>> 2) + 1]! >>> 0);
     visit(start, end);
     start = end;

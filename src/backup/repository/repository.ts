@@ -518,7 +518,7 @@ export async function* listObjects(
   prefix: string,
   from?: string,
 ): AsyncGenerator<ListedObject> {
-  for (let after = from; ; ) {
+  for (let after = from; ;) {
     const page = await objects.list(prefix, { after, limit: PAGE_OBJECTS });
     yield* page;
     if (page.length < PAGE_OBJECTS) return;

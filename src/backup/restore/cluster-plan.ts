@@ -139,7 +139,7 @@ export async function readNewestCuts(
   history: string,
   lines?: readonly string[],
 ): Promise<NewestCuts & { readonly read: ReadSpans }> {
-  for (let fromMs = Infinity; ; ) {
+  for (let fromMs = Infinity; ;) {
     const catalog = await readCatalog(repository, history, { fromMs, lines });
     const read = await readClusterSpans(repository, catalog);
     const shared = read.spans.newest();

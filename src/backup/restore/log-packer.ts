@@ -120,7 +120,7 @@ export class LogPacker {
     const { fileSystem, directory } = this.#options;
     const name = segmentFileName(this.#number);
     const { arena, size, path } = readSegmentFile(fileSystem, directory, name, newViews);
-    for (let offset = SEGMENT_HEADER_BYTES; ; ) {
+    for (let offset = SEGMENT_HEADER_BYTES; ;) {
       const length = frameLengthAt(arena, offset, size);
       if (length === 0)
         throw new RestoreError(`${path} is damaged: empty the directory, and restore again`);

@@ -11,7 +11,7 @@ export class ScratchSums {
 
   /** Called after `bytes` have been appended. */
   add(bytes: Uint8Array): void {
-    for (let at = 0; at < bytes.length; ) {
+    for (let at = 0; at < bytes.length;) {
       const block = Math.floor(this.#length / BLOCK_BYTES);
       const part = bytes.subarray(at, at + BLOCK_BYTES - (this.#length % BLOCK_BYTES));
       this.#sums[block] = Bun.hash.crc32(part, this.#sums[block] ?? 0);
@@ -23,7 +23,7 @@ export class ScratchSums {
   /** As File.read(), but throws DiskError unless the file has the bytes that were appended. */
   read(file: File, into: Uint8Array, position: number): number {
     const end = Math.min(this.#length, position + into.length);
-    for (let at = position; at < end; ) {
+    for (let at = position; at < end;) {
       const start = at - (at % BLOCK_BYTES);
       const block = scratch.subarray(0, this.#length - start);
       const place = { path: file.path, offset: start };

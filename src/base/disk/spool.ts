@@ -92,7 +92,7 @@ export class ByteSpool {
   /** Inserts `bytes` before an entry. Returns how many have found room. */
   #writeAt(index: number, bytes: Buffer): number {
     let written = 0;
-    for (let at = index; written < bytes.length; ) {
+    for (let at = index; written < bytes.length;) {
       const last = this.#entries[at - 1];
       const isOpen = last !== undefined && !isResident(last) && last.end < SPILL_BLOCK_BYTES;
       const block = isOpen ? last : this.#file?.take();

@@ -29,7 +29,7 @@ export function readUncached(
 
 function fill(descriptor: number, into: Uint8Array, position: number): boolean {
   buffer ??= new Uint8Array(mapMemory(BUFFER_BYTES));
-  for (let done = 0; done < into.length; ) {
+  for (let done = 0; done < into.length;) {
     const start = (position + done) % ALIGNMENT_BYTES;
     const end = Math.min(BUFFER_BYTES, start + into.length - done);
     const length = Math.ceil(end / ALIGNMENT_BYTES) * ALIGNMENT_BYTES;

@@ -164,7 +164,7 @@ export const valueEnd = (bytes: Buffer, start: number, limit: number): number =>
     while (at < limit && bytes[at] !== COMMA && !isCloser(bytes[at]!)) at++;
     return at;
   }
-  for (let depth = 1; depth > 0 && at < limit; ) {
+  for (let depth = 1; depth > 0 && at < limit;) {
     const byte = bytes[at]!;
     at = byte === QUOTE ? stringEnd(bytes, at, limit) : at + 1;
     if (isContainer(byte)) depth++;

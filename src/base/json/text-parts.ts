@@ -43,7 +43,7 @@ export const emptyTextOf = (kind: number): string =>
 
 /** Whether an argument could not have the value for its levels. */
 function isTooDeep(text: Buffer): boolean {
-  for (let at = 0, depth = 0; at < text.length; ) {
+  for (let at = 0, depth = 0; at < text.length;) {
     depth += Number(isContainer(text[at]!)) - Number(isCloser(text[at]!));
     if (depth > ARGUMENT_DEPTH_MAX) return true;
     at = text[at] === QUOTE ? valueEnd(text, at, text.length) : at + 1;

@@ -42,7 +42,7 @@ export class BitSet {
 
   /** Returns the least member in [start, end), or `end`. */
   firstIn(start: number, end: number): number {
-    for (let at = start; at < end; ) {
+    for (let at = start; at < end;) {
       const bits = this.#words[at >> 5]! >> at;
       if (bits !== 0) return Math.min(end, at + trailingZeros(bits));
       const later = (this.#usedWords[at >> 10]! >> (at >> 5)) & ~1;

@@ -344,7 +344,7 @@ export class MemoryAccount {
     if (this.#claimOf.size === 0) return;
     const queues = Object.values(this.#queues).filter(({ length }) => length > 0);
     for (const queue of queues.sort((a, b) => a[0]!.ticket - b[0]!.ticket)) {
-      for (let at = 0; at < queue.length && at <= passedMax; ) {
+      for (let at = 0; at < queue.length && at <= passedMax;) {
         if (!this.#isDue(queue[at]!, at === 0)) at++;
         else this.#grant(at === 0 ? queue.shift()! : queue.splice(at, 1)[0]!);
       }

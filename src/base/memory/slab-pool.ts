@@ -97,7 +97,7 @@ export class SlabWriter {
   }
 
   write(source: Uint8Array, start: number, end: number): void {
-    for (let at = start; at < end; ) {
+    for (let at = start; at < end;) {
       if (this.#slab === undefined || this.#filled === SLAB_BYTES) this.#next();
       const count = Math.min(end - at, SLAB_BYTES - this.#filled);
       this.#slab!.set(source.subarray(at, at + count), this.#filled);

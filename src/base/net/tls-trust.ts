@@ -21,7 +21,7 @@ const REJECTED_TAG = 0xa0;
 /** Splits DER into its elements. Throws if one is cut off. */
 function elementsOf(der: Buffer): { tag: number; content: Buffer }[] {
   const elements = [];
-  for (let at = 0; at < der.length; ) {
+  for (let at = 0; at < der.length;) {
     const first = der.readUInt8(at + 1);
     const lengthBytes = first < 0x80 ? 0 : first - 0x80;
     const start = at + 2 + lengthBytes;

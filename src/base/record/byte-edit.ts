@@ -41,7 +41,7 @@ export const editedLength = (entry: PatchEntries, base: Value): number => {
   const length = readVarint(bytes, start + 1);
   let at = varintEnd(bytes, start + 1);
   if (!(length <= CHUNK_BYTES && readVarint(bytes, at) <= Math.min(length, baseLength))) return -1;
-  for (at = varintEnd(bytes, at); at < end; ) {
+  for (at = varintEnd(bytes, at); at < end;) {
     const sizeAt = varintEnd(bytes, at);
     const size = readVarint(bytes, sizeAt);
     if (!(readVarint(bytes, at) + size <= length)) return -1;
@@ -63,7 +63,7 @@ export const applyEdit = (
   const tailAt = valueStart + readVarint(bytes, start + 1) - tail;
   if (tail > 0) value.copyWithin(tailAt, oldTailAt, oldTailAt + tail);
   if (tailAt > oldTailAt) value.fill(0, oldTailAt, tailAt);
-  for (at = varintEnd(bytes, at); at < end; ) {
+  for (at = varintEnd(bytes, at); at < end;) {
     const offset = readVarint(bytes, at);
     const sizeAt = varintEnd(bytes, at);
     const from = varintEnd(bytes, sizeAt);
@@ -124,7 +124,7 @@ export class ByteEdit {
   ): boolean {
     const toBase = baseAt - start;
     const comparedEnd = start + comparedBytes;
-    for (let from = start; ; ) {
+    for (let from = start; ;) {
       from += countEqual(source, from, bytes, from + toBase, comparedEnd - from);
       if (from === end) return true;
       let to = from < comparedEnd ? from + 1 : end;

@@ -39,11 +39,7 @@ export const DATA_TYPES = [
 export type DataType = (typeof DATA_TYPES)[number];
 /** Redis has these in modules. They have no elements that could be read in pages. */
 export type ModuleType =
-  | typeof JSON_TYPE
-  | typeof BLOOM_TYPE
-  | typeof SERIES_TYPE
-  | typeof VECTOR_SET_TYPE
-  | SketchType;
+  typeof JSON_TYPE | typeof BLOOM_TYPE | typeof SERIES_TYPE | typeof VECTOR_SET_TYPE | SketchType;
 
 export function isDataType(name: unknown): name is DataType {
   return DATA_TYPES.includes(name as DataType);

@@ -219,7 +219,7 @@ export class RingSocket implements StreamSocket, QueuedSender {
 
   /** Closes a connection that has broken. A paused socket first delivers the bytes that have arrived, as the runtime's sockets do. */
   #break(): void {
-    for (let left = REST_BYTES_MAX; left > 0 && !this.#isClosed && !this.#isReceiving; ) {
+    for (let left = REST_BYTES_MAX; left > 0 && !this.#isClosed && !this.#isReceiving;) {
       const chunk = this.#unread ?? this.#parts.buffers.takeNow(this.fd);
       if (chunk === undefined) break;
       this.#unread = undefined;

@@ -81,14 +81,9 @@ export interface Missing {
 
 export type ReadOutcome = ({ readonly kind: "ok" } & Document) | Missing | Unavailable;
 export type ListOutcome =
-  | { readonly kind: "ok"; readonly names: readonly string[] }
-  | Missing
-  | Unavailable;
+  { readonly kind: "ok"; readonly names: readonly string[] } | Missing | Unavailable;
 export type WriteOutcome =
-  | { readonly kind: "ok"; readonly version: number }
-  | Conflict
-  | Unknown
-  | Unavailable;
+  { readonly kind: "ok"; readonly version: number } | Conflict | Unknown | Unavailable;
 export type RemoveOutcome = { readonly kind: "ok" } | Conflict | Unknown | Unavailable;
 export type MultiOutcome = { readonly kind: "ok" } | MultiConflict | Unknown | Unavailable;
 

@@ -357,7 +357,7 @@ export class StoreLog implements ReplicatedLog {
   }
 
   async #appendRest(bytes: Buffer): Promise<void> {
-    for (let at = 0; at < bytes.length; ) {
+    for (let at = 0; at < bytes.length;) {
       if (this.#lacksRoom) await sleep(this.#clock, ROOM_LOOK_MS);
       else await this.#replicated.replica.arenaFreed();
       if (this.#isLetGo || this.#isAbandoned) return;

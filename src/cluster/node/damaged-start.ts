@@ -100,7 +100,7 @@ async function waitForOthers(
     // The others may have failed together with this node, and their sessions outlast them.
     await sleep(clock, LEFTOVER_TIMEOUTS * coordinator.session.timeoutMs);
   }
-  for (const endMs = clock.monotonicMs() + PATIENCE_MS; clock.monotonicMs() < endMs; ) {
+  for (const endMs = clock.monotonicMs() + PATIENCE_MS; clock.monotonicMs() < endMs;) {
     if (await doOthersSuffice(options, setId, own)) return true;
     await sleep(clock, LOOK_MS);
   }

@@ -319,7 +319,7 @@ async function findCluster(
 ): Promise<ClusterDocument | undefined> {
   const { stored, restored } = contents;
   const { coordinator, clock, logger } = options;
-  for (let hasWarned = false; ; ) {
+  for (let hasWarned = false; ;) {
     const read = await coordinator.read(CLUSTER_PATH, { fresh: true });
     if (read.kind === "ok")
       return unlessIntruding(clusterDocument.parse(CLUSTER_PATH, read.data), contents);

@@ -17,7 +17,7 @@ export async function readLogEnd(log: StoreLog): Promise<LogEnd | undefined> {
   const hasKeys = Uint8Array.from(counts.subarray(0, SLOT_COUNT), (count) => Number(count > 0));
   const { runs, last } = log.standing;
   let slotMoves = store.slots.moves.all;
-  for (let next = (store.replica?.appliedIndex ?? last) + 1; next <= last; ) {
+  for (let next = (store.replica?.appliedIndex ?? last) + 1; next <= last;) {
     const frames = await log.readFrames(next, last, READ_BYTES);
     if (frames === undefined || log.store !== store) return undefined;
     slotMoves = replaySlots(frames.bytes, hasKeys) ?? slotMoves;

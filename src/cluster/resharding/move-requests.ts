@@ -307,7 +307,7 @@ export class MoveRequests {
   /** Divides the slots into moves. The first ones are smaller, since nodes that have just started are slow. */
   #parts(slots: readonly number[]): SlotRange[][] {
     const parts: SlotRange[][] = [];
-    for (let at = 0; at < slots.length; ) {
+    for (let at = 0; at < slots.length;) {
       const share = SLOW_START[parts.length] ?? 1;
       const end = at + Math.ceil(this.#slotsPerMove * share);
       parts.push(rangesOfSlots(slots.slice(at, end)));

@@ -153,7 +153,7 @@ export class LeavingRequest {
   readonly #send: PieceSource = (bytesMax) => {
     const parts = this.#parts;
     const taken: Buffer[] = [];
-    for (let left = Math.min(bytesMax, this.#wantedBytes); left > 0 && parts.length > 0; ) {
+    for (let left = Math.min(bytesMax, this.#wantedBytes); left > 0 && parts.length > 0;) {
       const part = parts.pop()!;
       if (part.length > left) parts.push(part.subarray(left));
       const count = Math.min(left, part.length);

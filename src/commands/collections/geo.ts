@@ -474,7 +474,7 @@ const search =
       storesDistance: false,
     };
     let problem = readFixed(context, form, options, set);
-    for (let index = form.options; index < request.count && problem === undefined; ) {
+    for (let index = form.options; index < request.count && problem === undefined;) {
       const next = readOption(context, form, options, set, index);
       if (next instanceof Problem) problem = next;
       else index = next;

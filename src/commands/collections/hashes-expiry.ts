@@ -68,7 +68,7 @@ function fieldsAmongOptions(
   readOption: (index: number) => number,
 ): Fields {
   let fields: Fields | undefined;
-  for (let index = from; index < request.count; ) {
+  for (let index = from; index < request.count;) {
     if (isWord(request, index, "fields")) {
       if (fields !== undefined) refuse("FIELDS keyword specified multiple times");
       fields = { first: index + 2, end: index + 2 + readCount(index + 1) };

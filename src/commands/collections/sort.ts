@@ -160,7 +160,7 @@ const optionsOf = (context: CommandContext, mayStore: boolean): Options | string
     target: 0,
     keySlot: undefined,
   };
-  for (let index = 2; index < context.request.count; ) {
+  for (let index = 2; index < context.request.count;) {
     const next = readOption(context, mayStore, options, index);
     if (typeof next === "string") return next;
     index = next;

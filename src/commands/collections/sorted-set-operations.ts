@@ -124,7 +124,7 @@ const optionsOf = (context: CommandContext, form: Form, keys: number): Options |
     withScores: false,
     limit: 0,
   };
-  for (let index = form.at + 1 + keys; index < context.request.count; ) {
+  for (let index = form.at + 1 + keys; index < context.request.count;) {
     const next = readOption(context, form, options, index);
     if (typeof next === "string") return next;
     index = next;

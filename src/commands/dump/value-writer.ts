@@ -157,7 +157,7 @@ export class ValueWriter {
       outline = { shape: root.shape, last };
     };
     const chunks = new SeriesWriter(writer, { ...outline!, key: key.toString("latin1"), count });
-    for (let from = 0; !chunks.isDone; ) {
+    for (let from = 0; !chunks.isDone;) {
       const samples = new Samples();
       yield () => {
         job.select(key);

@@ -152,7 +152,7 @@ function takeSetting(words: SearchArguments, kind: Draft<FieldKind>): boolean {
 function takeVector(words: SearchArguments): VectorSettings {
   const algorithm = words.oneOf(["FLAT", "HNSW"]);
   const given: Partial<Draft<VectorSettings>> = {};
-  for (const list = words.list(); list.hasMore; ) {
+  for (const list = words.list(); list.hasMore;) {
     if (list.take("TYPE")) given.type = list.oneOf(["FLOAT32", "FLOAT64", "FLOAT16", "BFLOAT16"]);
     else if (list.take("DIM")) given.dimensions = list.integer(1, DIMENSIONS_MAX);
     else if (list.take("DISTANCE_METRIC")) given.metric = list.oneOf(["L2", "IP", "COSINE"]);

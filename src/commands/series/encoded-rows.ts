@@ -101,7 +101,7 @@ export function decodeRowsOfSet(answer: Buffer): RowsOfSet {
 }
 
 function* rowsIn({ bytes }: RowsOfSet): Generator<SeriesRow, undefined> {
-  for (let end = 0; end < bytes.length; ) {
+  for (let end = 0; end < bytes.length;) {
     const start = bytes.indexOf(LF, end) + 1;
     const [key, labels, count, width = 1, isPart = false] = decodeMessage<RowHead>(
       bytes.subarray(end, start),

@@ -237,7 +237,7 @@ function rescan(
 ): void {
   let index = 0;
   const visitNext = (): void => visit(index++);
-  for (let cursor = first; index < count; ) cursor = elements.scan(cursor, visitNext);
+  for (let cursor = first; index < count;) cursor = elements.scan(cursor, visitNext);
 }
 
 /** Hides the elements that are too much for one reply. Returns the cursor of the first; undefined if there is none. */

@@ -93,7 +93,7 @@ export const replyElements = (
   to: number,
 ): void => {
   const skip = collection.prefixBytes;
-  for (let next = from; next < to; ) {
+  for (let next = from; next < to;) {
     const { page, index } = collection.locate(next);
     const count = Math.min(to - next, page.count - index);
     replyPage(reply, page, index | 0, (index + count) | 0, skip);

@@ -105,7 +105,7 @@ async function finishInTurns<T>(
   work: QueryWork<T>,
 ): Promise<T> {
   try {
-    for (let isDone = false; !isDone; ) {
+    for (let isDone = false; !isDone;) {
       if (run.memory.isShort && !client.isClosed) await run.memory.grow();
       if (!run.isReady) await sleep(server.clock, WAIT_MS);
       await store.nextTurn();

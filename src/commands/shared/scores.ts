@@ -29,7 +29,7 @@ const writeFraction = (fraction: number, count: number): number => {
   let end = POINT_AT;
   let rest = fraction;
   text[end++] = POINT;
-  for (let left = count; left > 0 && rest > 0; ) {
+  for (let left = count; left > 0 && rest > 0;) {
     rest *= 10;
     const digit = rest | 0;
     rest -= digit;

@@ -130,7 +130,7 @@ export async function askWithinMemory<Answer>(
     server: { clock },
   } = context;
   const endMs = clock.monotonicMs() + timeoutMs;
-  for (let heldBytes = 0; ; ) {
+  for (let heldBytes = 0; ;) {
     const answers = await ask();
     const lackedBytes = answers.reduce((sum, answer) => sum + bytesOf(answer), -heldBytes);
     if (lackedBytes <= SCARCE_BYTES_MAX) return answers;

@@ -39,7 +39,7 @@ class DeletionOptions {
 
   parse(request: Request, start: number): void {
     this.rule = undefined;
-    for (let index = start; index < request.count; ) {
+    for (let index = start; index < request.count;) {
       if (isOption(request, index, "ids")) {
         const count = numberArgument(request, index + 1, BAD_ID_COUNT);
         if (count < 1) throw new CommandError(BAD_ID_COUNT);

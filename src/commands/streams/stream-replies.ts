@@ -26,7 +26,7 @@ const text = Buffer.alloc(40, DASH);
 /** Writes at least `digitsMin` digits of an int32 so that they end at text[end]. Returns their start. */
 const prependDigits = (value: number, end: number, digitsMin: number): number => {
   let at = end;
-  for (let rest = value | 0; rest > 0 || end - at < digitsMin; ) {
+  for (let rest = value | 0; rest > 0 || end - at < digitsMin;) {
     const tens = (rest / 10) | 0;
     text[--at] = ZERO + rest - tens * 10;
     rest = tens;

@@ -82,7 +82,7 @@ function operationsOf(context: CommandContext): Operation[] | string {
   const { request } = context;
   const operations: Operation[] = [];
   let overflow: Overflow = "wrap";
-  for (let index = 2; index < request.count; ) {
+  for (let index = 2; index < request.count;) {
     if (isWord(request, index, "overflow") && index + 1 < request.count) {
       const named = OVERFLOWS.find((name) => isWord(request, index + 1, name));
       if (named === undefined) return NOT_AN_OVERFLOW;

@@ -83,7 +83,7 @@ class OperationFold {
 
   take(source: Uint8Array, at: number): void {
     const isFirst = at === this.#begun;
-    for (let from = 0; from < source.length; ) {
+    for (let from = 0; from < source.length;) {
       const start = (at + from) % this.#pieceBytes;
       const part = source.subarray(from, from + this.#pieceBytes - start);
       const piece = this.#pieceAt(at + from);

@@ -140,7 +140,7 @@ function replyFold(context: CommandContext, range: BitRange, fold: RangeFold): H
   if (!fold.isSearch && range.to - range.from > HEAD_BYTES)
     return replyLongFold(context, range, fold);
   let result = fold.initial;
-  for (let { from } = range; from < range.to && !isDecided(fold, result); ) {
+  for (let { from } = range; from < range.to && !isDecided(fold, result);) {
     if (from - range.from >= HEAD_BYTES) return replyLongFold(context, range, fold);
     // The lookup of a chunk may have replaced the block that has the key's own record.
     if (from > range.from) store.find();

@@ -278,7 +278,7 @@ export const estimateOf = (registers: Uint8Array): bigint => {
 const tau = (start: number): number => {
   if (start === 0 || start === 1) return 0;
   let [x, y, z] = [start, 1, 1 - start];
-  for (let before = Number.NaN; before !== z; ) {
+  for (let before = Number.NaN; before !== z;) {
     x = Math.sqrt(x);
     before = z;
     y *= 0.5;
@@ -290,7 +290,7 @@ const tau = (start: number): number => {
 const sigma = (start: number): number => {
   if (start === 1) return Number.POSITIVE_INFINITY;
   let [x, y, z] = [start, 1, start];
-  for (let before = Number.NaN; before !== z; ) {
+  for (let before = Number.NaN; before !== z;) {
     x *= x;
     before = z;
     z += x * y;

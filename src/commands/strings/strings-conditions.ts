@@ -69,7 +69,7 @@ function equalPieces(left: readonly Uint8Array[], right: readonly Uint8Array[]):
   let index = 0;
   let offset = 0;
   for (const piece of left) {
-    for (let at = 0; at < piece.length; ) {
+    for (let at = 0; at < piece.length;) {
       const other = right[index]!;
       const count = Math.min(piece.length - at, other.length - offset);
       const part = other.subarray(offset, offset + count);

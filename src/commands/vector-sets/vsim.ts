@@ -138,7 +138,7 @@ function* findHits(job: Job, open: () => SetIndex, query: SetQuery) {
   }
   const numbers: number[] = [];
   const distances: number[] = [];
-  for (const { best } = search!; best.size > 0; ) {
+  for (const { best } = search!; best.size > 0;) {
     distances.push(-best.topKey);
     if (numbers.push(best.pop()) % LONG_ELEMENTS === 0) yield;
   }

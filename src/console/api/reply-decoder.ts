@@ -26,7 +26,7 @@ export class ReplyDecoder {
   }
 
   push(chunk: Buffer): void {
-    for (let at = 0; at < chunk.length; )
+    for (let at = 0; at < chunk.length;)
       at = this.#bytesLeft > 0 ? this.#readString(chunk, at) : this.#readLine(chunk, at);
   }
 

@@ -97,13 +97,13 @@ export class WasmEditor {
   constructor(module: Buffer, importCount: number) {
     this.#header = module.subarray(0, HEADER_BYTES);
     this.#importCount = importCount;
-    for (let at = HEADER_BYTES; at < module.length; ) {
+    for (let at = HEADER_BYTES; at < module.length;) {
       const { value, end } = readLeb(module, at + 1);
       this.#sections.push({ id: module[at]!, bytes: module.subarray(end, end + value) });
       at = end + value;
     }
     const code = this.#section(Section.CODE).bytes;
-    for (let at = readLeb(code, 0).end; at < code.length; ) {
+    for (let at = readLeb(code, 0).end; at < code.length;) {
       const { value, end } = readLeb(code, at);
       this.#bodies.push(code.subarray(end, end + value));
       at = end + value;

@@ -318,7 +318,7 @@ export class LongCommand implements LongWork {
     while (!parts.isDone) {
       if (parts.isAtOption) this.#runWholeAgain(unit);
       const part = parts.take();
-      for (let hasRun = false; !hasRun; ) {
+      for (let hasRun = false; !hasRun;) {
         if (unit.isDue()) await this.#pause(unit);
         const start = reply.length;
         const startMs = clock.monotonicMs();

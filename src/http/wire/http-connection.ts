@@ -245,7 +245,7 @@ export class HttpConnection {
 
   /** Resolves when the socket has taken all bytes, or is closed. */
   async #write(bytes: Uint8Array): Promise<void> {
-    for (let at = 0; at < bytes.length && this.#state !== "closed"; ) {
+    for (let at = 0; at < bytes.length && this.#state !== "closed";) {
       const count = this.#socket.write(bytes, at, bytes.length - at);
       if (count < 0) return this.terminate();
       if (count > 0) this.activeAtMs = this.#host.clock.monotonicMs();

@@ -96,7 +96,7 @@ export function recordAt(bytes: Uint8Array, start = 0): RecordView {
 }
 
 export function* recordsIn(bytes: Uint8Array): Generator<RecordView, void> {
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     const record = recordAt(bytes, at);
     at = record.valueEnd;
     yield record;

@@ -313,7 +313,7 @@ export class Manifest {
     const piece = new Uint8Array(Math.min(this.#bytes, VERIFIED_BYTES));
     this.#file.dropCached?.();
     try {
-      for (let at = 0, sum = 0; ; ) {
+      for (let at = 0, sum = 0; ;) {
         const count = await this.#file.readAsync(piece, at);
         if (count === 0) return at === this.#bytes && sum === this.#sum;
         sum = Bun.hash.crc32(piece.subarray(0, count), sum);

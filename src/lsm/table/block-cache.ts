@@ -222,7 +222,7 @@ export class BlockCache {
     const slab = this.slabs[slabIndex]!;
     const words = slab.words;
     let kept = 0;
-    for (let at = 0; at < slab.end; ) {
+    for (let at = 0; at < slab.end;) {
       const header = at >>> 2;
       const block = words[header + 1]!;
       const size = entryBytes(words[header + 2]!);

@@ -200,18 +200,18 @@ export class TableIndex implements BlockRange {
   #countTies(query: KeyQuery, block: number): number {
     const blocks = this.#tieBlocks;
     let high = blocks.length;
-    for (let low = Math.max(0, high - (this.blockCount - block)); low < high; ) {
+    for (let low = Math.max(0, high - (this.blockCount - block)); low < high;) {
       const middle = (low + high) >>> 1;
       if (blocks[middle]! <= block) low = middle + 1;
       else high = middle;
     }
     let low = 0;
-    for (let end = high; low < end; ) {
+    for (let end = high; low < end;) {
       const middle = (low + end) >>> 1;
       if (this.#prefixes[blocks[middle]!]! < query.prefix) low = middle + 1;
       else end = middle;
     }
-    for (let guesses = 0; low < high; ) {
+    for (let guesses = 0; low < high;) {
       const guess = guesses < GUESSES_MAX ? this.#guessTie(query, low, high - 1) : -1;
       if (guess >= 0) guesses++;
       const middle = guess < 0 ? (low + high) >>> 1 : guess;

@@ -30,7 +30,7 @@ export class VerifiedTableBytes {
 
   /** Verifies the bytes from `start` to `end` in reads of at most the length of `buffer`. Yields the length of each. */
   *verifyRange(start: number, end: number, buffer: Uint8Array): Generator<number> {
-    for (let at = start; at < end; ) {
+    for (let at = start; at < end;) {
       const length = Math.min(end, this.#pieceEnd(at, buffer.length)) - at;
       const piece = length <= buffer.length ? buffer.subarray(0, length) : new Uint8Array(length);
       for (let done = 0; done < length; done += buffer.length)

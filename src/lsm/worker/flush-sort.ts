@@ -161,7 +161,7 @@ export class SortedSources {
     const words = this.#words[arena]!;
     const skipped = source.dead === undefined ? 0 : IMAGE_DEAD;
     this.#sequenceBase[arena] = source.firstSequence;
-    for (let offset = IMAGE_PREFIX_BYTES; offset < end; ) {
+    for (let offset = IMAGE_PREFIX_BYTES; offset < end;) {
       const room = words[(offset >>> 2) + IMAGE_ROOM]!;
       if ((room & skipped) === 0) this.#add(this.#rank++, arena, words, offset);
       offset += (room & IMAGE_ROOM_MASK) + IMAGE_PREFIX_BYTES;

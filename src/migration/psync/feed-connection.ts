@@ -132,7 +132,7 @@ export class FeedConnection {
   /** Returns a reply without its last line end. */
   async #readReply(): Promise<string> {
     const parts: Buffer[] = [];
-    for (let isWhole = false; !isWhole; ) {
+    for (let isWhole = false; !isWhole;) {
       await this.readable();
       const start = this.#at;
       isWhole = this.#scan();

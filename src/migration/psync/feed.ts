@@ -197,7 +197,7 @@ export class Feed {
   async end(patienceMs = this.#options.patienceMs ?? Infinity): Promise<void> {
     this.close();
     const { clock, source } = this.#options;
-    for (const deadlineMs = clock.monotonicMs() + patienceMs; ; ) {
+    for (const deadlineMs = clock.monotonicMs() + patienceMs; ;) {
       try {
         const connection = await this.#connect();
         await this.#ask(connection, ["FEED", "CLOSE", source]).finally(() => connection.close());

@@ -69,12 +69,7 @@ export interface FollowerOptions {
 
 /** `waiting`: the source prepares a copy. `receiving` and `loading` are of that copy. */
 export type FollowState =
-  | "connecting"
-  | "waiting"
-  | "receiving"
-  | "loading"
-  | "following"
-  | "stopped";
+  "connecting" | "waiting" | "receiving" | "loading" | "following" | "stopped";
 
 export interface FollowStatus {
   readonly state: FollowState;

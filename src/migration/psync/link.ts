@@ -110,7 +110,7 @@ export class SourceLink {
     const line = await this.#readLine();
     if (/^\$\d{1,16}$/.test(line)) {
       begin(Number(line.slice(1)));
-      for (let left = Number(line.slice(1)); left > 0; ) {
+      for (let left = Number(line.slice(1)); left > 0;) {
         const chunk = await this.read();
         this.#rest = chunk.subarray(left);
         await write(chunk.subarray(0, left));
@@ -156,7 +156,7 @@ export class SourceLink {
 
   async #receiveUntil(mark: Buffer, write: (bytes: Buffer) => Promise<void>): Promise<void> {
     // The last bytes are held back, since they may be the beginning of the mark.
-    for (let held: Buffer = NO_BYTES; ; ) {
+    for (let held: Buffer = NO_BYTES; ;) {
       const bytes = Buffer.concat([held, await this.read()]);
       const end = bytes.indexOf(mark);
       if (end >= 0) {
@@ -176,7 +176,7 @@ export class SourceLink {
 
   /** Returns the next line that is not empty. */
   async #readLine(): Promise<string> {
-    for (let line = ""; line.length <= LINE_BYTES_MAX; ) {
+    for (let line = ""; line.length <= LINE_BYTES_MAX;) {
       const chunk = await this.read();
       const end = chunk.indexOf(LF);
       line += chunk.toString("latin1", 0, end < 0 ? chunk.length : end);

@@ -33,7 +33,7 @@ export class Spool {
   append(bytes: Buffer): void {
     const parts: { number: number; within: number; part: Buffer }[] = [];
     let position = this.#written;
-    for (let at = 0; at < bytes.length; ) {
+    for (let at = 0; at < bytes.length;) {
       const number = Math.floor(position / this.#fileBytes);
       const within = position % this.#fileBytes;
       const part = bytes.subarray(at, at + this.#fileBytes - within);

@@ -90,7 +90,7 @@ function writeText(writer: RdbWriter, text: string): void {
 function readList<T>(reader: RdbReader, read: () => readonly [T, number]): T[] {
   const list: T[] = [];
   const count = Math.min(unsigned(reader), LISTED_MAX);
-  for (let bytes = 0; list.length < count && bytes < TEXT_BYTES_MAX; ) {
+  for (let bytes = 0; list.length < count && bytes < TEXT_BYTES_MAX;) {
     const [element, length] = read();
     list.push(element);
     bytes += length;

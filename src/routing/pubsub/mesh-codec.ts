@@ -115,7 +115,7 @@ export function writeEntry(
 
 /** Calls `visit` with each entry. Returns false if the bytes end within an entry. */
 export function readEntries(bytes: Buffer, visit: (entry: MeshEntry) => void): boolean {
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     if (bytes.length - at < HEADER_BYTES) return false;
     const start = at + HEADER_BYTES + bytes.readUInt32LE(at + 5);
     const end = start + bytes.readUInt32LE(at + 9);

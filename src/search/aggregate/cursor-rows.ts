@@ -85,7 +85,7 @@ export class CursorRows {
     const rows: ShownRow[] = [];
     const bytesMax = Math.min(this.bytes, PAGE_BYTES_MAX);
     let bytes = 0;
-    for (let at = 0, start = this.#start; rows.length < count && bytes < bytesMax; ) {
+    for (let at = 0, start = this.#start; rows.length < count && bytes < bytesMax;) {
       const chunk = this.#chunks[at]!;
       const end = chunk.indexOf("\n", start) + 1;
       const pairs: [string, StoredValue][] = JSON.parse(chunk.slice(start, end));

@@ -105,7 +105,7 @@ export class FusionClause extends ScoredClause {
     super();
     if (!words.take("COMBINE")) return;
     this.#isLinear = words.oneOf(["RRF", "LINEAR"]) === "LINEAR";
-    for (const list = words.list(); list.hasMore; ) this.#takeSetting(list);
+    for (const list = words.list(); list.hasMore;) this.#takeSetting(list);
     this.takeAlias(words);
   }
 

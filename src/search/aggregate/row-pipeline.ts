@@ -207,7 +207,7 @@ export class RowPipeline {
 
   #takeSort(words: SearchArguments): void {
     const keys: SortKey[] = [];
-    for (const list = words.list(STAGES_MAX); list.hasMore; )
+    for (const list = words.list(STAGES_MAX); list.hasMore;)
       keys.push({
         property: this.#need(propertyOf(list.text())),
         isDescending: !list.take("ASC") && list.take("DESC"),

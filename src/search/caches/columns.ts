@@ -70,7 +70,7 @@ export abstract class Column<Value, Values = unknown> {
       )
         at++;
     else
-      for (let high = to; at < high; ) {
+      for (let high = to; at < high;) {
         const middle = (at + high) >>> 1;
         if (documents[middle]! <= last) at = middle + 1;
         else high = middle;
@@ -139,7 +139,7 @@ export class NumberColumn extends Column<number, Float64Array> {
 
   /** Copies the values of documents[from, to), which ascend, to the same places. Returns the place of the first unknown one, or `to`. */
   copy(documents: Int32Array, from: number, to: number, into: Float64Array): number {
-    for (let at = from; at < to; ) {
+    for (let at = from; at < to;) {
       const end = this.knownEnd(documents, at, to);
       if (end === at) return at;
       const values = this.valuesAround(documents[at]!)!;
@@ -286,7 +286,7 @@ export class TextColumn extends Column<string, Texts> {
 
   /** As NumberColumn.copy(). */
   copy(documents: Int32Array, from: number, to: number, into: CodedTexts): number {
-    for (let at = from; at < to; ) {
+    for (let at = from; at < to;) {
       const end = this.knownEnd(documents, at, to);
       if (end === at) return at;
       this.valuesAround(documents[at]!)!.copy(documents, at, end, into);

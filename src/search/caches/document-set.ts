@@ -23,7 +23,7 @@ function bitsIn(word: number): number {
 
 function lowerBound(numbers: ArrayLike<number>, number: number): number {
   let low = 0;
-  for (let high = numbers.length; low < high; ) {
+  for (let high = numbers.length; low < high;) {
     const middle = (low + high) >>> 1;
     if (numbers[middle]! < number) low = middle + 1;
     else high = middle;

@@ -107,7 +107,7 @@ async function eachKey(
   visit: (key: Buffer, database: number) => void,
 ): Promise<void> {
   const databases = await store.databases.inUse();
-  for (let cursor = 0; databases.length > 0; )
+  for (let cursor = 0; databases.length > 0;)
     await store.runUnit(() => {
       const database = databases[0]!;
       store.database = database;

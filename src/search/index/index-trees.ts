@@ -421,7 +421,7 @@ export class PostingTree extends IndexTree {
   ): string | undefined {
     const { items } = this;
     let has = items.seek(from === undefined ? key.ofKind(zone, TermKind.STEM) : key.ofText(from));
-    for (let left = itemCount; has; ) {
+    for (let left = itemCount; has;) {
       const { page, index } = items;
       const term = termAt(page, index);
       if (page.view.getUint16(page.keyAt(index)) !== zone || term[0]! > TermKind.WORD) break;
@@ -448,7 +448,7 @@ export class PostingTree extends IndexTree {
     (isDescending ? key : lastKey).ofRun(0, last, DOCUMENTS_MAX);
     items.find(from === undefined ? key : key.ofText(from));
     if (!isDescending) items.index--;
-    for (let left = WALKED_ITEMS; isDescending ? items.previous() : items.next(); ) {
+    for (let left = WALKED_ITEMS; isDescending ? items.previous() : items.next();) {
       const { page, index } = items;
       if (page.compare(lastKey, index) > 0 === isDescending || !visitNumbers(page, index, visit))
         break;

@@ -267,7 +267,7 @@ export class LabelIndex {
     this.#isProbeDue = true;
     this.#probed = (this.#probed + PROBE_STRIDE) % 1;
     try {
-      for (let hasMore = true; hasMore; ) {
+      for (let hasMore = true; hasMore;) {
         await store.housekeeping.throttled;
         await store.nextTurn(WorkGroup.UPKEEP);
         await store.runUnit(() => {

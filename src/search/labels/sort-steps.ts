@@ -36,7 +36,7 @@ function* mergeSort<T>(
     if (at === 0 || isBefore(piece[0]!, runs[at - 1]!)) starts.push(at);
     for (let index = 0; index < piece.length; index++) runs[at + index] = piece[index]!;
   }
-  for (let merged = new Array<T>(items.length); starts.length > 1; ) {
+  for (let merged = new Array<T>(items.length); starts.length > 1;) {
     for (let at = 0; at < starts.length; at += 2) {
       const merge = new RunMerge(runs, starts[at]!, starts[at + 1], starts[at + 2]);
       while (merge.moveSome(merged, isBefore)) yield;

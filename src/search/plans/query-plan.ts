@@ -81,7 +81,7 @@ export class QueryOptions implements QuerySettings {
     else if (words.take("SCORER")) this.chooseScorer(SCORERS[words.oneOf(Object.keys(SCORERS))]!);
     else if (words.take("FORMAT")) words.oneOf(["STRING"]);
     else if (words.take("PARAMS"))
-      for (const list = words.list(); list.hasMore; ) this.parameters.set(list.text(), list.text());
+      for (const list = words.list(); list.hasMore;) this.parameters.set(list.text(), list.text());
     else if (!words.take("WITHCOUNT") && !words.take("WITHOUTCOUNT")) this.#takeOfWords(words);
   }
 
@@ -103,7 +103,7 @@ export function propertyOf(word: string): string {
 /** Takes the list of RETURN or LOAD. Its identifiers may be names of the schema. */
 export function takeLoads(words: SearchArguments): LoadedField[] {
   const loads: LoadedField[] = [];
-  for (const list = words.list(LOADED_WORDS_MAX); list.hasMore; ) {
+  for (const list = words.list(LOADED_WORDS_MAX); list.hasMore;) {
     const identifier = propertyOf(list.text());
     loads.push({ identifier, name: list.take("AS") ? list.text() : identifier });
   }

@@ -49,7 +49,7 @@ export function arePositionsNear(
 ): boolean {
   if (lists.length < 2) return true;
   const next = lists.map(() => 0);
-  for (let start = 0; ; ) {
+  for (let start = 0; ;) {
     let [first, last] = [Infinity, start];
     for (const [at, list] of lists.entries()) {
       while (list[next[at]!]! < (isInOrder ? last : start)) next[at]!++;

@@ -91,7 +91,7 @@ export class ValueBatch {
       this.coded[column] ??= { codes: new Int32Array(BATCH_ROWS), texts: [] };
       this.coded[column].texts = [];
       let at = 0;
-      for (let from = -1; from < at; ) {
+      for (let from = -1; from < at;) {
         from = known.numbers.copy(documents, at, this.count, this.numbers[column]);
         at = known.texts.copy(documents, from, this.count, this.coded[column]);
         this.numbers[column].fill(Number.NaN, from, at);

@@ -118,7 +118,7 @@ class Scorer {
         this.#count,
         Math.min(this.#count, yield* this.#countWord(word)),
       );
-    for (let place = 0; place < this.#matches.count; )
+    for (let place = 0; place < this.#matches.count;)
       yield () => {
         place += this.#scoreSome(place, word.isText, weight);
       };
@@ -149,7 +149,7 @@ class Scorer {
   *weigh(field: IndexField | undefined): Steps {
     const { documents, numbers } = BATCH;
     const { caches, index } = this.#view;
-    for (let place = 0; place < this.#matches.count; )
+    for (let place = 0; place < this.#matches.count;)
       yield () => {
         let count = this.#matches.read(place, documents);
         if (field === undefined) numbers.fill(Number.NaN, 0, count);

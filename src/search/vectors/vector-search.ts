@@ -210,7 +210,7 @@ export class VectorSearch {
   #offerPages(count: number, unsketched: number[]): void {
     const { documents, bounds } = batch;
     const { slotCount } = this.#field.vectors;
-    for (let index = count - 1; index >= 0; ) {
+    for (let index = count - 1; index >= 0;) {
       const first = documents[index]! & -slotCount;
       let least = Number.POSITIVE_INFINITY;
       for (; index >= 0 && documents[index]! >= first; index--)

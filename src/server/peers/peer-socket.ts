@@ -89,7 +89,7 @@ export class PeerSocket implements StreamSocket {
     const to = from + count;
     const shortBytesMax = Math.min(SCARCE_BYTES_MAX, this.#link.wholeBytesMax);
     // Ending the session gives `bytes` away.
-    for (let start = from; start < to && !this.#peer.isEnded; ) {
+    for (let start = from; start < to && !this.#peer.isEnded;) {
       if (this.#long !== undefined) {
         if (this.#long.roomBytes === 0) return start - from;
         start = this.#put(this.#long, bytes, start, to);

@@ -40,13 +40,7 @@ import { Outbox, type Passed } from "../outbox.ts";
 export const NO_REQUEST = new Request();
 
 export type SessionWait =
-  | "input"
-  | "upload"
-  | "memory"
-  | "output"
-  | "admission"
-  | "command"
-  | "turn";
+  "input" | "upload" | "memory" | "output" | "admission" | "command" | "turn";
 
 /** The state that sessions share, and the functions that they call (batch-host.ts). */
 export interface SessionHost extends Passed {

@@ -39,7 +39,7 @@ export class SpilledTransaction implements SpilledCommands {
     this.count += transaction!.specs.length;
     for (const [, request] of transaction!.takeQueue().drain()) {
       for (const part of requestPieces(request))
-        for (let at = 0; at < part.length; ) {
+        for (let at = 0; at < part.length;) {
           const step = part.subarray(at, at + SPILL_BLOCK_BYTES - bytes);
           block.set(step, bytes);
           at += step.length;

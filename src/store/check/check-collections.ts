@@ -150,7 +150,7 @@ class ChainTally {
   /** Returns what is wrong. It may be called once. */
   finish(): string | undefined {
     for (const [number, first] of this.#links)
-      for (let link = first; link !== 0; ) {
+      for (let link = first; link !== 0;) {
         const page = this.#pages.get(link);
         // A page that is named twice is missing the second time.
         this.#pages.delete(link);
@@ -219,7 +219,7 @@ class PieceTally {
     if (!this.#areSharedOwned()) return "a long member that is another one by name than in order";
     for (const { first, last, length } of this.#strings) {
       let missing = length;
-      for (let number = first, isLast = false; !isLast; ) {
+      for (let number = first, isLast = false; !isLast;) {
         const piece = this.#take(number);
         if (piece === undefined) return "a long element that lacks a piece";
         missing -= piece.bytes;
@@ -229,7 +229,7 @@ class PieceTally {
       if (missing !== 0) return "a long element whose pieces have another length";
     }
     const hints = new Set<number>();
-    for (let number = free; number !== 0; ) {
+    for (let number = free; number !== 0;) {
       const piece = this.#take(number);
       if (piece === undefined) return "a free piece that is missing or in use";
       if (piece.hint !== 0) hints.add(piece.hint);

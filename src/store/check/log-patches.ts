@@ -51,7 +51,7 @@ export class LogPatches {
       const offsets = new Uint32Array(source.offsets, 0, source.recordCount);
       for (const [ordinal, offset] of offsets.entries()) {
         if (typeAt(arena.words, offset) !== RecordType.PATCH) continue;
-        for (targets.open(arena, offset); targets.next(); )
+        for (targets.open(arena, offset); targets.next();)
           this.#add(targets, index, source.firstSequence + ordinal);
       }
     }

@@ -132,7 +132,7 @@ export class ArchiveAccess {
   /** Returns the clock of the first written frame with records after `link`; undefined if there is none. REQUIRES: the log has `link`. */
   firstRecordsMsAfter(link: ChainLink): number | undefined {
     let found: number | undefined;
-    for (let low = link.index + 1, high = this.#parts.log.writtenIndex; low <= high; ) {
+    for (let low = link.index + 1, high = this.#parts.log.writtenIndex; low <= high;) {
       const middle = Math.floor((low + high) / 2);
       const { nextSequence, clockMs } = this.linkAt(middle)!;
       if (nextSequence === link.nextSequence) low = middle + 1;

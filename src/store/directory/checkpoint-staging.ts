@@ -193,7 +193,7 @@ export class CheckpointStaging {
     const name = segmentFileName(number);
     const own = readSegmentFile(fileSystem, `${this.#directory}/${LOG_FOLDER}`, name, newViews);
     let start = 0;
-    for (let { offset } = segments[at]!.markBefore(index); offset < writtenEnd; ) {
+    for (let { offset } = segments[at]!.markBefore(index); offset < writtenEnd;) {
       const length = frameLengthAt(own.arena, offset, own.size);
       if (length === 0) return false;
       if (frameChecksumAt(own.arena, offset) === frameChecksumAt(arena, SEGMENT_HEADER_BYTES))

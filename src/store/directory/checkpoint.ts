@@ -218,7 +218,7 @@ async function readTable(
 ): Promise<void> {
   const file = openTableFile(fileSystem, path);
   try {
-    for (let done = 0; done < into.length; ) {
+    for (let done = 0; done < into.length;) {
       const count = await file.readAsync(into.subarray(done), offset + done);
       if (count === 0) throw new CorruptionError("table is cut short", { path, offset });
       done += count;

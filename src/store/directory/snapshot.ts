@@ -95,7 +95,7 @@ export async function writeSnapshot(
 async function copy(source: File, target: File, bytes: number, onPiece: (done: number) => void) {
   const piece = Buffer.allocUnsafe(Math.min(bytes, COPY_BYTES));
   try {
-    for (let offset = 0; offset < bytes; ) {
+    for (let offset = 0; offset < bytes;) {
       onPiece(offset);
       const count = await source.readAsync(piece.subarray(0, bytes - offset), offset);
       if (count === 0)

@@ -89,7 +89,7 @@ export class ElementSorter implements ElementSink {
   }
 
   *#passPending(sink: ElementSink, count: number, indexes?: Uint32Array): Steps {
-    for (let at = 0; at < count; ) {
+    for (let at = 0; at < count;) {
       if (count > MERGED_PER_STEP) yield;
       at = this.#passSome(sink, at, Math.min(count, at + MERGED_PER_STEP), indexes);
       if (sink.isFull) yield* sink.flush();

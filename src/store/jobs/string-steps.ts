@@ -49,7 +49,7 @@ export function* stageString(job: Job, pieces: readonly Uint8Array[]): Steps<Sta
   const write = (): void => job.stageChunk(index, chunk, 0, filled);
   for (const piece of pieces) {
     checksum = chainChecksum(checksum, piece);
-    for (let at = 0; at < piece.length; ) {
+    for (let at = 0; at < piece.length;) {
       if (filled === CHUNK_BYTES) {
         yield write;
         index++;

@@ -387,11 +387,11 @@ export class CommitPipeline {
     this.#syncingIndex = this.#log.writtenIndex;
     const sync: Promise<void> = this.#log.sync(isBlocking).then(
       (index) => {
-        this.#syncs.splice(this.#syncs.indexOf(sync), 1);
+        void this.#syncs.splice(this.#syncs.indexOf(sync), 1);
         this.#onSync(index, startMs, sendCount);
       },
       (error: Error) => {
-        this.#syncs.splice(this.#syncs.indexOf(sync), 1);
+        void this.#syncs.splice(this.#syncs.indexOf(sync), 1);
         this.#fail(error);
       },
     );

@@ -194,7 +194,7 @@ export class PatchReplay {
     const targets = this.#targets;
     const { query } = targets;
     let isFirst = false;
-    for (targets.open(segment, offset); targets.next(); ) {
+    for (targets.open(segment, offset); targets.next();) {
       const isKey = query.subKeyEnd === 0;
       const indexHash = indexHashOf(query);
       const position = memtable.find(query, indexHash);
@@ -329,7 +329,7 @@ export class PatchReplay {
       for (let offset = start; offset < end; offset += recordBytesAt(segment.words, offset)) {
         if (queries.length >= LOADED_MAX || searched++ === SEARCHED_MAX) return queries;
         if (typeAt(segment.words, offset) !== RecordType.PATCH) continue;
-        for (targets.open(segment, offset); targets.next(); )
+        for (targets.open(segment, offset); targets.next();)
           if (this.#parts.memtable.find(query, indexHashOf(query)) === 0)
             queries.push(ownQuery(query));
       }

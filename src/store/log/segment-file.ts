@@ -115,7 +115,7 @@ export function callsDurable(
   marksFrom = 0,
 ): boolean {
   let badEnd = from + headedLength(arena, from, end, index);
-  for (let offset = nextFrame(arena, from, end); offset < end; ) {
+  for (let offset = nextFrame(arena, from, end); offset < end;) {
     const frame = readFrame(arena, offset);
     const counts =
       offset >= badEnd || framePreviousAt(arena, offset) === frameChecksumAt(arena, from);

@@ -104,7 +104,7 @@ export function* framesOf({
     const file = readSegmentFile(fileSystem, `${path}/wal`, name, newViews);
     const { arena, size, header, number } = file;
     if (header?.number !== number) return;
-    for (let start = SEGMENT_HEADER_BYTES; start < size; ) {
+    for (let start = SEGMENT_HEADER_BYTES; start < size;) {
       const end = start + frameLengthAt(arena, start, size);
       if (end === start && isZeroed(arena, start, size)) break;
       if (end === start) return;

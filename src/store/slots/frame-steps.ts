@@ -92,7 +92,7 @@ export function replaySlots(
   const source = recordBytesOf(frames);
   const { bytes, words } = source;
   let moves: readonly SlotMove[] | undefined;
-  for (let start = 0; start < bytes.length; ) {
+  for (let start = 0; start < bytes.length;) {
     const end = start + frameBytesAt(words, start);
     for (let at = start + FRAME_HEADER_BYTES; at < end; at += recordBytesAt(words, at)) {
       const type = typeAt(words, at);

@@ -158,9 +158,9 @@ export function filterFrames(
   let size = 0;
   let { index, skip, offset: known = 0 } = place;
   let seen = known === 0 ? 0 : skip;
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     const end = at + frameBytesAt(words, at);
-    for (let offset = at + Math.max(FRAME_HEADER_BYTES, known); offset < end; ) {
+    for (let offset = at + Math.max(FRAME_HEADER_BYTES, known); offset < end;) {
       const next = offset + recordBytesAt(words, offset);
       if (isOf(words, bytes, offset, slots) && ++seen > skip) {
         if (typeAt(words, offset) === RecordType.PATCH) return undefined;

@@ -330,7 +330,7 @@ export class Eviction {
       store.evict();
       evictedCount++;
     };
-    for (let left = VICTIMS_END; left > 0 && bytesWanted > 0 && this.#goesOn(policy); ) {
+    for (let left = VICTIMS_END; left > 0 && bytesWanted > 0 && this.#goesOn(policy);) {
       const from = this.#hand;
       const to = Math.min(VICTIMS_END, from + left);
       const victims: Victims = await this.#parts.lsm.sweeps.victims({

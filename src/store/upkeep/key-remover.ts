@@ -69,7 +69,7 @@ export class KeyRemover {
         if (this.#passed.size === 0 || !this.#isPassed(store.space, keyAt(index))) remove();
       }
     };
-    for (let start = 0; start < slots.length; ) {
+    for (let start = 0; start < slots.length;) {
       if (start === 0 || store.shouldYield()) await store.nextTurn(WorkGroup.UPKEEP);
       if (!this.isAllowed()) return false;
       const end = unitEnd(keys, start);

@@ -262,7 +262,7 @@ export class ImportTarget {
 
   #cut(bytes: Buffer): void {
     const { cutter, id } = this.#copy!;
-    for (let at = 0; at < bytes.length && this.#barrier === undefined; ) {
+    for (let at = 0; at < bytes.length && this.#barrier === undefined;) {
       at += cutter.fill((into) => bytes.copy(into, 0, at));
       for (let batch = cutter.next(); batch && !this.#barrier; batch = cutter.next()) {
         const { parts, error } = this.#writing.divide(batch);

@@ -54,7 +54,7 @@ export async function* samplePages(
   value: RemoteValue,
   lastTime: number,
 ): AsyncGenerator<SampleList> {
-  for (let from = 0; ; ) {
+  for (let from = 0; ;) {
     const reply = await value.read(
       "TS.RANGE",
       `${from}`,

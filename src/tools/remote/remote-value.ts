@@ -235,7 +235,7 @@ export class RemoteValue {
 
   /** Yields a stream's entries. Only the last page has fewer than `count`. */
   async *entries(count: number, lastId = "+"): AsyncGenerator<readonly StreamEntryReply[]> {
-    for (let from: string | undefined = "-"; from !== undefined; ) {
+    for (let from: string | undefined = "-"; from !== undefined;) {
       const reply = await this.read("XRANGE", from, lastId, "COUNT", `${count}`);
       const page = itemsOf<StreamEntryReply>(reply);
       yield page;
@@ -245,7 +245,7 @@ export class RemoteValue {
 
   /** Yields a group's pending entries. Only the last page has fewer than `count`. */
   async *pending(group: string, count: number): AsyncGenerator<readonly PendingReply[]> {
-    for (let from: string | undefined = "-"; from !== undefined; ) {
+    for (let from: string | undefined = "-"; from !== undefined;) {
       const words = ["XPENDING", this.key, group, from, "+", `${count}`];
       const [before, reply, after] = await this.ask(["TIME"], words, ["TIME"]);
       const page = itemsOf<readonly [string, string, number, number]>(reply);

@@ -36,7 +36,7 @@ export async function* namePages(
   const fitting = Math.floor((PAGE_BYTES * count) / (1 + (await value.weigh()).bytes));
   // No range can begin after the empty name, so that must not end a page.
   const length = Math.max(2, Math.min(PAGE_LENGTH_MAX, fitting));
-  for (let start = "-"; ; ) {
+  for (let start = "-"; ;) {
     const names = itemsOf<string>(await value.read("VRANGE", start, "+", `${length}`));
     if (names.length > 0) yield names;
     if (names.length < length) return;

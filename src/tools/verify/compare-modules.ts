@@ -95,7 +95,7 @@ export async function compareFilters(sides: Sides, budget: ByteBudget): Comparis
 
 /** Each side chooses the length of its chunks. */
 export async function compareBits([source, target]: Sides, prefix = "BF"): Comparison {
-  for (let offset = 0, a = "", b = ""; ; ) {
+  for (let offset = 0, a = "", b = ""; ;) {
     [a, b] = await Promise.all([
       a || source.filterBits(offset, prefix),
       b || target.filterBits(offset, prefix),

@@ -138,7 +138,7 @@ export class Verification {
     const count = pace.batchKeys;
     if (pattern === undefined && quota * 2 < share.keyCount) {
       const seen = new Set<number | bigint>();
-      for (let draws = 0; seen.size < quota && draws < quota * DRAWS_PER_KEY_MAX; ) {
+      for (let draws = 0; seen.size < quota && draws < quota * DRAWS_PER_KEY_MAX;) {
         const commands = Array(Math.min(count, quota - seen.size)).fill(["RANDOMKEY"]);
         draws += commands.length;
         const drawn = await share.node.ask(commands, share.database);

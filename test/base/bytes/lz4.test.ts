@@ -7,7 +7,7 @@ import { seededRandom } from "../../lsm/table-support.ts";
 /** Returns noise and repetitions of many lengths and distances. */
 function sample(random: (bound: number) => number, length: number): Uint8Array {
   const bytes = new Uint8Array(length);
-  for (let at = 0; at < length; ) {
+  for (let at = 0; at < length;) {
     const distance = random(2) * random(Math.min(at + 1, 2 << random(17)));
     const end = Math.min(length, at + random(2 << random(10)));
     for (; at < end; at++) bytes[at] = distance === 0 ? random(256) : bytes[at - distance]!;

@@ -37,7 +37,7 @@ async function runRequests(seed: number, mayForward: boolean) {
     }
     account.give(holder, holder.heldBytes);
   };
-  for (let next = 0; (next === 0 || open.size > 0) && clock.monotonicMs() < 30_000; ) {
+  for (let next = 0; (next === 0 || open.size > 0) && clock.monotonicMs() < 30_000;) {
     while (open.size < 30 && (next < 60 || open.values().next().value! < 60)) {
       const number = next++;
       open.add(number);

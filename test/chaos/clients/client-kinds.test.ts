@@ -23,7 +23,7 @@ test("the campaign's ioredis writes to its database, though SELECT has got BUSY 
         socket.data = { database: 0 };
       },
       data(socket, bytes) {
-        for (let at = 0; at < bytes.length; ) {
+        for (let at = 0; at < bytes.length;) {
           const [words, end] = decodeReply(bytes, at);
           socket.write(`${answer(socket.data, words as string[])}\r\n`);
           at = end;

@@ -13,7 +13,7 @@ const BUILD_MS_MAX = 600_000;
 /** Longer than any default timeout of the libraries. */
 const CALL_MS_MAX = 90_000;
 const FRUGAL_JVM = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx512m"];
-const CLASS_PATH_GOAL = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:build-classpath";
+const CLASS_PATH_GOAL = "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:build-classpath";
 
 export interface DriverProgram {
   readonly libraries: readonly string[];
@@ -22,7 +22,7 @@ export interface DriverProgram {
 
 function build(folder: string, program: string, ...words: string[]): void {
   if (Bun.which(program) === null)
-    throw new Error(`${program} is missing: put a JDK 17 or later, Maven and Go on the PATH`);
+    throw new Error(`${program} is missing: put JDK 25, Maven 3.10 and Go 1.27 on the PATH`);
   execFileSync(program, words, {
     cwd: join(import.meta.dir, folder),
     stdio: ["ignore", 2, 2],
@@ -39,7 +39,7 @@ export function buildDrivers(output: string): DriverProgram[] {
     name.endsWith(".java"),
   );
   const flags = FRUGAL_JVM.map((flag) => `-J${flag}`);
-  build("java", "javac", ...flags, "-cp", classPath, "-d", output, ...sources);
+  build("java", "javac", ...flags, "--release", "25", "-cp", classPath, "-d", output, ...sources);
   build("go", "go", "build", "-buildvcs=false", "-o", goDriver);
   return [
     {

@@ -28,7 +28,7 @@ const TUNED_MS_MAX = 5000;
 const WATCH_MS = 20_000;
 const USAGE = `usage: npm run test:clients [-- ${PARTS.join("|")} …]
 
-The part ${HANDOVER} needs haproxy, the others a JDK 17 or later, Maven and Go.
+The part ${HANDOVER} needs haproxy, the others JDK 25, Maven 3.10 and Go 1.27.
 Ends with 1 after an error on a healthy cluster, a lost write or a stale read, or if a
 client with the manual's settings does not work again within ${TUNED_MS_MAX / 1000} s.`;
 

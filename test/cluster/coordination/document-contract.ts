@@ -140,7 +140,7 @@ export function describeDocuments(context: ContractContext): void {
     await context.observer.create(path, bytes("0"), "durable");
     const winners = new Map<number, number>();
     const increment = async (coordinator: Coordinator, times: number): Promise<void> => {
-      for (let done = 0; done < times; ) {
+      for (let done = 0; done < times;) {
         const read = await coordinator.read(path);
         if (read.kind !== "ok") throw new Error(read.kind);
         const next = bytes(`${Number(text(read.data)) + 1}`);

@@ -14,7 +14,7 @@ Store.prototype.select = function (...words) {
   const ms = /^busy:(\d+)/.exec(Buffer.from(bytes.subarray(start, start + 12)).toString())?.[1];
   if (ms !== undefined && !hasRun && this.replica === undefined) {
     hasRun = true;
-    for (const endMs = performance.now() + Number(ms); performance.now() < endMs; ) {
+    for (const endMs = performance.now() + Number(ms); performance.now() < endMs;) {
       Bun.sleepSync(5);
       lookAtPassing();
     }

@@ -186,7 +186,7 @@ export class MoveRig {
 
   /** Does all that needs no time. Nothing here waits for a real disk or timer, so a turn of the runtime ends all promises. */
   async #settle(): Promise<void> {
-    for (let isBusy = true; isBusy; ) {
+    for (let isBusy = true; isBusy;) {
       await new Promise((resolve) => setImmediate(resolve));
       const waiters = this.#waiters.length;
       this.#waiters = this.#waiters.filter((isOver) => !isOver());

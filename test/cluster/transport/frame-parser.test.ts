@@ -56,7 +56,7 @@ function randomFrames(random: SimRandom): { bytes: Buffer; frames: Seen[] } {
 function split(bytes: Buffer, random: SimRandom): Buffer[] {
   const chunks: Buffer[] = [];
   const longest = 1 + random.below(random.below(2) === 0 ? 8 : 9000);
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     const end = Math.min(bytes.length, at + 1 + random.below(longest));
     chunks.push(Buffer.from(bytes.subarray(at, end)));
     at = end;

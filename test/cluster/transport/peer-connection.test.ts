@@ -84,7 +84,7 @@ class Pair {
 
   /** Until nothing moves. */
   pump(): void {
-    for (let isMoving = true; isMoving; ) {
+    for (let isMoving = true; isMoving;) {
       isMoving = this.clock.runImmediates();
       if (this.isSilent) continue;
       for (const side of [0, 1] as const) {

@@ -239,7 +239,7 @@ test("every element is taken once, whoever waits, is unblocked or times out", as
   };
   const consumers = Array.from({ length: 12 }, consume);
   const count = 3000;
-  for (let i = 0; i < count; ) {
+  for (let i = 0; i < count;) {
     const requests = Array.from({ length: 1 + random.below(5) }, () => ["RPUSH", pick(), `${i++}`]);
     if (random.below(4) === 0) requests.unshift(["MULTI"]);
     const isTransaction = requests[0]!.length === 1;

@@ -337,7 +337,7 @@ describe("cold reads", () => {
     let position = 0;
     let waits = 0;
     const iterator = reader.iterator(CACHED);
-    for (let done = false; !done; ) {
+    for (let done = false; !done;) {
       try {
         iterator.seek(position);
         const batch: PlainRecord[] = [];

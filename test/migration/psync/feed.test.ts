@@ -108,7 +108,7 @@ async function applyAll(feed: Feed, groups: readonly string[][][], bytes: number
   const cutter = new CommandCutter({ offset: 0, database: 0 });
   const applied: Promise<void>[] = [];
   await feed.open();
-  for (let at = 0; at < stream.length; ) {
+  for (let at = 0; at < stream.length;) {
     at += cutter.fill((into) => stream.copy(into, 0, at, at + bytes));
     for (let batch = cutter.next(); batch; batch = cutter.next())
       applied.push(feed.apply(batch, "id"));

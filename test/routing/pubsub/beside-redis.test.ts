@@ -41,7 +41,7 @@ async function compare(
 /** Sends requests, and returns all bytes that come before the reply to a PING behind them. */
 async function exchange(connection: RawConnection, ...requests: string[][]): Promise<string> {
   connection.send(Buffer.concat([...requests, ["PING", "end"]].map(encodeRequest)));
-  for (let text = ""; ; ) {
+  for (let text = ""; ;) {
     const reply = Buffer.from((await connection.reply())!).toString("latin1");
     if (reply.endsWith("$3\r\nend\r\n")) return text;
     text += reply;

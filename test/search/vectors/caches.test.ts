@@ -167,7 +167,7 @@ test.each([
   model.unit(() => {
     const [list] = pages.pagesOf(PartNumber.DIRECTORY).flatMap(idsOf);
     const head = cache.head(list!)!;
-    for (let page = cache.lastPage(head); page !== undefined; ) page = cache.pageBefore(page);
+    for (let page = cache.lastPage(head); page !== undefined;) page = cache.pageBefore(page);
     expect(cache.layoutOf(head) !== undefined).toBe(hasLayout);
   });
 });

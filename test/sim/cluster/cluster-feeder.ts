@@ -178,7 +178,7 @@ export class ClusterFeeder {
   #write({ cutter }: FedSet, { database }: FedKey, commands: readonly Command[]): void {
     for (const words of [["SELECT", `${database}`], ...commands]) {
       const bytes = encodeWords(...words);
-      for (let at = 0; at < bytes.length; ) at += cutter.fill((into) => bytes.copy(into, 0, at));
+      for (let at = 0; at < bytes.length;) at += cutter.fill((into) => bytes.copy(into, 0, at));
     }
   }
 

@@ -441,7 +441,7 @@ class ClusterRun {
     const entriesOf = (sets: typeof compared) => [...sets.values()].map(({ entries }) => entries);
     let contents = compared;
     // A write may still be under way after its client has ended.
-    for (let isSettled = false; !isSettled; ) {
+    for (let isSettled = false; !isSettled;) {
       const before = entriesOf(contents);
       this.#runUntil(
         backup.hasCaughtUp(nodes),

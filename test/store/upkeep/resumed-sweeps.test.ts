@@ -46,7 +46,7 @@ async function passSeconds(store: Store, seconds: number): Promise<void> {
   const { log } = store;
   for (let second = 0; second < seconds; second++) {
     store.housekeeping.maintain();
-    for (let quiet = 0; quiet < 20; ) {
+    for (let quiet = 0; quiet < 20;) {
       const sequence = log.nextSequence;
       await store.nextTurn();
       quiet = sequence === log.nextSequence ? quiet + 1 : 0;

@@ -99,7 +99,7 @@ export class SizedStore {
   /** Runs until `bytes` more are written, or for `seconds`. */
   run(bytes: number, seconds = 500_000): this {
     const { debt, most, rates } = this;
-    for (let left = bytes, end = rates.length + seconds; left > 0 && rates.length < end; ) {
+    for (let left = bytes, end = rates.length + seconds; left > 0 && rates.length < end;) {
       let written = 0;
       for (let ms = 0; ms < 1000; ms += STEP_MS) written += this.#step();
       left -= written;
@@ -258,7 +258,7 @@ export class SizedStore {
     densities.forEach((density, index) => {
       const end = edges[index + 1]!;
       const isCut = index === densities.length - 1 || cuts.includes(end);
-      for (let at = edges[index]!; at < end; ) {
+      for (let at = edges[index]!; at < end;) {
         const width = Math.min(end - at, Math.ceil((targetTableBytes - bytes) / density));
         at += width;
         bytes += width * density;

@@ -149,7 +149,7 @@ export class Pager<Row> {
 
   async #fill(begun: RowStep<Row>, signal: AbortSignal): Promise<void> {
     let { rows, next, byteCount = 0, hidden = 0 } = begun;
-    for (let isFull = false; !isFull; ) {
+    for (let isFull = false; !isFull;) {
       const step = await this.#source.step(next!, this.#count - rows.length, signal);
       signal.throwIfAborted();
       rows = rows.concat(step.rows);

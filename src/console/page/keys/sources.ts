@@ -130,7 +130,7 @@ export async function keyRows(
   signal: AbortSignal,
 ) {
   const replies: ConsoleReply[] = [];
-  for (let at = 0; at < keys.length; ) {
+  for (let at = 0; at < keys.length;) {
     const commands: string[][] = [];
     for (let byteCount = 0; at < keys.length && byteCount < NAMES_BYTES; at++) {
       const key = keys[at]!;

@@ -32,7 +32,7 @@ export class FilterBuilder {
   }
 
   *add(bits: Buffer): Steps {
-    for (let at = 0; at < bits.length; ) {
+    for (let at = 0; at < bits.length;) {
       const copied = bits.copy(this.#block, this.#filled, at);
       at += copied;
       this.#filled += copied;

@@ -541,7 +541,7 @@ export class HashedPages {
 
   /** Calls `visit` for the elements in the chain of page `number` that have not expired. It may read other pages. */
   visitChain(number: number, visit: (page: Page, index: number) => void): void {
-    for (let part = number; ; ) {
+    for (let part = number; ;) {
       const { count, next } = this.#parts.read(part);
       for (let index = 0; index < count; index++) {
         const page = this.#parts.read(part);

@@ -154,7 +154,7 @@ export class List extends Collection {
   }
 
   remove(index: number, count: number): void {
-    for (let left = count; left > 0; ) {
+    for (let left = count; left > 0;) {
       this.saveIfMany();
       left -= this.#removeInPage(index, left);
     }

@@ -144,7 +144,7 @@ export class LongStrings {
     const length = referredLength(bytes, at);
     const text = target ?? allocatePassing(length);
     let number = referredPiece(bytes, at);
-    for (let filled = 0; filled < length; ) {
+    for (let filled = 0; filled < length;) {
       const record = this.#piece(number);
       copyBytes(record, LINK_BYTES, record.length, text, filled);
       filled += record.length - LINK_BYTES;
@@ -158,7 +158,7 @@ export class LongStrings {
     const length = referredLength(bytes, at);
     const commonEnd = Math.min(end, start + length);
     let number = referredPiece(bytes, at);
-    for (let from = start; from < commonEnd; ) {
+    for (let from = start; from < commonEnd;) {
       const record = this.#piece(number);
       const size = Math.min(record.length - LINK_BYTES, commonEnd - from);
       const mine = record.subarray(LINK_BYTES, LINK_BYTES + size);
@@ -185,7 +185,7 @@ export class LongStrings {
     let number = this.#firstToSweep();
     if (number === 0) return false;
     let left = this.#parts.optionalCount(SWEEP_PIECES);
-    for (let wasFull = false; number !== 0; ) {
+    for (let wasFull = false; number !== 0;) {
       const piece = this.#piece(number);
       const next = wordAt(piece, 0);
       const hint = sweptFrom(number, piece);

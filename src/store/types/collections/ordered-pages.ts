@@ -156,7 +156,7 @@ const middleOf = (page: Page): number => {
   let before = 0;
   let behind = 0;
   let low = 0;
-  for (let high = page.count; low < high; ) {
+  for (let high = page.count; low < high;) {
     const index = before <= behind ? low++ : --high;
     const size = page.bodyEndAt(index) - page.bodyAt(index);
     if (index < low) before += size;
@@ -298,7 +298,7 @@ export class OrderedPages {
     const length = end - start;
     const head = length < HEAD_BYTES ? -1 : headAt(key, start);
     let low = first;
-    for (let high = page.count; low < high; ) {
+    for (let high = page.count; low < high;) {
       const middle = (low + high) >> 1;
       const at = page.bodyAt(middle);
       const known = headOf(page.bytes, at, first * ENTRY_BYTES);

@@ -101,7 +101,7 @@ export class MemberSet extends NamedCollection {
     let high = page.count;
     // Members mostly come in ascending order. So the first probe follows the last search, and the second is its neighbour.
     const guess = Math.min(this.#next, high - 1);
-    for (let probe = guess; low < high; ) {
+    for (let probe = guess; low < high;) {
       const at = page.bodyAt(probe);
       const order = compareIntegers(page.bytes, at + 1, at + page.bytes[at]!, bytes, start, end);
       if (order === 0) {

@@ -134,7 +134,7 @@ export class SortedSet extends NamedCollection {
   /** Calls `visit` for the ranks from `first` on, until it returns false. It must not use the store. */
   visitScores(first: number, visit: (score: number, rank: number) => boolean): void {
     const isSmall = this.root === undefined;
-    for (let rank = first; rank < this.count; ) {
+    for (let rank = first; rank < this.count;) {
       const { page, index } = this.locate(rank);
       for (let at = index | 0; at < page.count; at++) {
         const end = page.readString(page.bodyAt(at));
@@ -238,7 +238,7 @@ export class SortedSet extends NamedCollection {
   #placeOf(score: number): number {
     const own = this.index;
     let low = 0;
-    for (let high = this.count - (own < 0 ? 0 : 1); low < high; ) {
+    for (let high = this.count - (own < 0 ? 0 : 1); low < high;) {
       const middle = (low + high) >>> 1;
       this.showIn(this.page, own >= 0 && middle >= own ? middle + 1 : middle);
       const isBefore =
@@ -286,7 +286,7 @@ export class SortedSet extends NamedCollection {
   /** Returns how many ranks `isBefore` is true for, which are the lowest ones. */
   #countWhile(isBefore: (rank: number) => boolean): number {
     let low = 0;
-    for (let high = this.count; low < high; ) {
+    for (let high = this.count; low < high;) {
       const middle = (low + high) >>> 1;
       if (isBefore(middle)) low = middle + 1;
       else high = middle;
@@ -296,7 +296,7 @@ export class SortedSet extends NamedCollection {
 
   /** Removes the members of ranks [rank, rank + count). It may save() in between. */
   remove(rank: number, count: number): void {
-    for (let left = count; left > 0; ) {
+    for (let left = count; left > 0;) {
       this.saveIfMany();
       left -= this.#removeFromPage(rank, left);
     }

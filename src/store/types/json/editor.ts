@@ -250,7 +250,7 @@ export class JsonEditor {
     if (string instanceof JsonText && hasRoom(string, inner.textBytes))
       return splice(string, string.end - 1, string.end - 1, [inner]);
     const tree = this.#asTree(string);
-    for (let at = inner.start; at < inner.end; ) {
+    for (let at = inner.start; at < inner.end;) {
       at = this.#trees.addPiece(tree, inner.bytes, at, inner.end);
       yield;
     }

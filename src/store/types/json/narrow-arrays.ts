@@ -33,7 +33,7 @@ function* narrowRun(
     yield "";
   }
   const printed = isCloser(bytes[last]!) ? width : "fp64";
-  for (let at = start; at < last; ) {
+  for (let at = start; at < last;) {
     const to = valueEnd(bytes, at, end);
     const value = narrowFloat(Number(bytes.toString("latin1", at, to)), width);
     if (!Number.isFinite(value)) throw OUT_OF_RANGE;
@@ -47,7 +47,7 @@ function* narrowRun(
 function* narrowedPieces(text: JsonText, width: FloatWidth): Generator<string> {
   const { bytes, start, end } = text;
   let isInString = false;
-  for (let at = start, kept = start; at < end; ) {
+  for (let at = start, kept = start; at < end;) {
     const byte = bytes[at]!;
     at += byte === BACKSLASH ? 2 : 1;
     if (byte === QUOTE) isInString = !isInString;

@@ -82,7 +82,7 @@ export class JsonReader {
     from = 0,
     to = Infinity,
   ): Steps<boolean> {
-    for (let next: number | undefined = from; next !== undefined && next < to; ) {
+    for (let next: number | undefined = from; next !== undefined && next < to;) {
       const batch: ChildBatch =
         parent instanceof JsonText
           ? { children: childrenOfText(parent), next: undefined }

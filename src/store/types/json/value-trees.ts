@@ -249,7 +249,7 @@ export class ValueTrees {
 
   /** Appends text without quotes to a string. */
   extend(string: JsonTree, { bytes, start, end }: JsonText): void {
-    for (let at = start; at < end; ) at = this.addPiece(string, bytes, at, end);
+    for (let at = start; at < end;) at = this.addPiece(string, bytes, at, end);
   }
 
   /** Appends the start of bytes[from, limit) to a string, at most up to a closing quote. Returns where it has stopped. */

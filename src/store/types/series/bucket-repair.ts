@@ -55,7 +55,7 @@ export class BucketRepair {
       at: 0,
     }));
     for (const pass of passes) this.#advance(pass, 0);
-    for (let next = 0; ; ) {
+    for (let next = 0; ;) {
       passes = passes.filter(({ at }) => at < times.length);
       if (passes.length === 0) return;
       const buckets = passes.map(({ bucket }) => bucket);
@@ -87,7 +87,7 @@ export class BucketRepair {
   /** Adds the batch, which has the samples before `end`. */
   *#take(pass: RulePass, end: number): Steps {
     const { bucket } = pass;
-    for (let at = 0; pass.at < this.#order.times.length; ) {
+    for (let at = 0; pass.at < this.#order.times.length;) {
       at = addFrom(this.#batch, at, bucket);
       if (bucket.end > end) return;
       this.#finish(pass);

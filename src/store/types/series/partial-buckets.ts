@@ -218,7 +218,7 @@ export class PartialBuckets {
 
   /** Returns the first or the last sample that a range had before the command. */
   *#formerSample(first: number, last: number, direction: 1 | -1): Steps<Sample | undefined> {
-    for (let from = first, to = last; ; ) {
+    for (let from = first, to = last; ;) {
       yield;
       const { samples } = this.#results.open();
       batch.count = 0;

@@ -101,7 +101,7 @@ const isDecimal = (value: number, scale: number): boolean => {
 
 const formOf = (values: readonly number[], start: number, end: number): number => {
   let form = 0;
-  for (let at = start; at < end && form < XORED; )
+  for (let at = start; at < end && form < XORED;)
     if (isDecimal(values[at]!, SCALES[form]!)) at++;
     else {
       form++;

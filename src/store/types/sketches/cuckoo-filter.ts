@@ -170,7 +170,7 @@ export function* compact(sketch: CuckooFilter, isThorough: boolean): Steps {
   shape.deletions = 0;
   for (let filter = shape.sweptFilter || shape.filters - 1; filter > 0; filter--) {
     shape.sweptFilter = filter;
-    for (const end = bucketsOf(shape, filter) * shape.bucketSize; shape.sweptBytes < end; ) {
+    for (const end = bucketsOf(shape, filter) * shape.bucketSize; shape.sweptBytes < end;) {
       if (!vacate(sketch, filter, shape.sweptBytes++)) shape.leftBehind = 1;
       if (sketch.copyCount > copiesMax || sketch.work > COMPACTION_WORK_MAX) return;
       if (sketch.isStepOver) yield* sketch.pause();

@@ -8,7 +8,7 @@ import { between, type Digest } from "./t-digest.ts";
 /** Returns how many of the ascending `numbers` come before the first that `isAfter`. */
 function countBefore(numbers: readonly number[], isAfter: (each: number) => boolean): number {
   let low = 0;
-  for (let high = numbers.length; low < high; ) {
+  for (let high = numbers.length; low < high;) {
     const middle = (low + high) >> 1;
     if (isAfter(numbers[middle]!)) high = middle;
     else low = middle + 1;

@@ -198,7 +198,7 @@ export class StreamEntries {
 
   #readChain(first: number, length: number): Buffer {
     const body = allocatePassing(length);
-    for (let number = first, at = 0; number !== 0; ) {
+    for (let number = first, at = 0; number !== 0;) {
       const page = this.#pages.read(number);
       at += page.bytes.copy(body, at, page.valueAt(0) + LINK_BYTES, page.end);
       number = page.link(0);

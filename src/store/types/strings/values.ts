@@ -109,7 +109,7 @@ export class Values {
       return;
     }
     const version = uint48At(found.bytes, found.valueStart + 6);
-    for (let position = from; position < to; ) {
+    for (let position = from; position < to;) {
       const index = Math.floor(position / CHUNK_BYTES);
       const start = position - index * CHUNK_BYTES;
       const end = Math.min(CHUNK_BYTES, to - index * CHUNK_BYTES);
@@ -164,7 +164,7 @@ export class Values {
       this.#appendChunk(version, 0, found!.bytes, found!.valueStart, found!.valueEnd);
     }
     const stop = offset + end - start;
-    for (let position = offset; position < stop; ) {
+    for (let position = offset; position < stop;) {
       const index = Math.floor(position / CHUNK_BYTES);
       const from = position - index * CHUNK_BYTES;
       const to = Math.min(CHUNK_BYTES, stop - index * CHUNK_BYTES);

@@ -123,7 +123,7 @@ export class ItemPage {
   /** Returns the first item from `first` on whose key is not below `key`; `count` if there is none. */
   lowerBound(key: TreeKey, first: number): number {
     let low = first;
-    for (let high = this.count; low < high; ) {
+    for (let high = this.count; low < high;) {
       const middle = (low + high) >>> 1;
       if (this.compare(key, middle) > 0) low = middle + 1;
       else high = middle;

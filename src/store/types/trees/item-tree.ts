@@ -122,7 +122,7 @@ export class ItemTree {
   #indexOf(leaf: ItemPage, rank: number): number {
     if (!this.#isWeighted) return rank | 0;
     let index = 0;
-    for (let left = rank; left > 0; ) left -= weightAt(leaf, index++);
+    for (let left = rank; left > 0;) left -= weightAt(leaf, index++);
     return index;
   }
 
@@ -130,7 +130,7 @@ export class ItemTree {
   goTo(rank: number): void {
     this.#goToTop();
     let left = rank;
-    for (let { page } = this; page.isNode; ) {
+    for (let { page } = this; page.isNode;) {
       let index = 0;
       while (left >= countBelow(page, index)) left -= countBelow(page, index++);
       page = this.#descend(page, index);

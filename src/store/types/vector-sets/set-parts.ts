@@ -89,7 +89,7 @@ export class SetParts {
   /** Returns a copy. It ends with the part that completes `wantedBytes`. */
   readChain(first: number, wantedBytes = Number.POSITIVE_INFINITY): Buffer {
     const pieces: Buffer[] = [];
-    for (let number = first; number !== 0 && pieces.length * PIECE_BYTES < wantedBytes; ) {
+    for (let number = first; number !== 0 && pieces.length * PIECE_BYTES < wantedBytes;) {
       if (pieces.length > this.#root.sideEnd) throw DAMAGED_SET;
       const part = this.#linked(number);
       pieces.push(bufferOf(part, LINK_BYTES, part.length));
@@ -110,7 +110,7 @@ export class SetParts {
 
   /** Frees all parts of a chain but the first. */
   cutChain(first: number): void {
-    for (let next = wordAt(this.#linked(first), 0); next !== 0; ) {
+    for (let next = wordAt(this.#linked(first), 0); next !== 0;) {
       const number = next;
       next = wordAt(this.#linked(number), 0);
       this.remove(number);

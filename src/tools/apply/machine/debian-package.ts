@@ -20,7 +20,7 @@ export const sha256Of = (content: Buffer) => createHash("sha256").update(content
 function arMembers(archive: Buffer): [name: string, content: Buffer][] {
   if (archive.toString("latin1", 0, AR_MAGIC.length) !== AR_MAGIC) throw new Error("it is no .deb");
   const members: [string, Buffer][] = [];
-  for (let at = AR_MAGIC.length; at < archive.length; ) {
+  for (let at = AR_MAGIC.length; at < archive.length;) {
     const bytes = Number.parseInt(archive.toString("latin1", at + 48, at + 58), 10);
     const start = at + AR_HEAD_BYTES;
     if (!(bytes >= 0 && start + bytes <= archive.length)) throw new Error("it is cut short");
@@ -46,7 +46,7 @@ function tarFiles(members: readonly [string, Buffer][], stem: string): Map<strin
   if (member === undefined) throw new Error(`it has no ${stem}`);
   const tar = unpacked(...member);
   const files = new Map<string, Buffer>();
-  for (let at = 0; at < tar.length && tar[at] !== 0; ) {
+  for (let at = 0; at < tar.length && tar[at] !== 0;) {
     const field = (from: number, to: number) =>
       tar.toString("latin1", at + from, at + to).split("\0")[0]!;
     const bytes = Number.parseInt(field(124, 136), 8);

@@ -190,7 +190,7 @@ export class RootShell {
       `{ echo; echo ${this.#marker} here; [ "$(id -u)" = 0 ] || set -- ${sudo}; exec "$@" ${serve.map(shellWord).join(" ")}; }\n`,
     );
     let isReached = false;
-    for (let attempt = 0; ; ) {
+    for (let attempt = 0; ;) {
       const [kind, ...rest] = (await this.#next(loginMs)) ?? [];
       if (kind === undefined) throw isReached ? this.#notRoot() : this.#unreached();
       isReached = true;

@@ -96,7 +96,7 @@ async function* filterCommands(value: RemoteValue, name: Buffer): AsyncGenerator
   yield ["BF.LOADCHUNK", name, "1", encoded];
   let offset = 0;
   for (const { bytes } of shape.layers())
-    for (const end = offset + bytes; offset < end; ) {
+    for (const end = offset + bytes; offset < end;) {
       const bits = bytesOfText(await value.filterBits(offset));
       if (bits.length === 0 || offset + bits.length > end) throw new ValueChanged();
       yield* bitCommands(name, offset, bits);
@@ -116,7 +116,7 @@ async function* cuckooCommands(value: RemoteValue, name: Buffer): AsyncGenerator
   // A filter without items has no chunks.
   if (header !== "") {
     yield ["CF.LOADCHUNK", name, "1", bytesOfText(header)];
-    for (let offset = 0; ; ) {
+    for (let offset = 0; ;) {
       const bits = bytesOfText(await value.filterBits(offset, "CF"));
       if ((await value.filterShape("CF")) !== header) break;
       if (bits.length === 0) return;

@@ -123,7 +123,7 @@ export class ScanSession {
     const detail = () =>
       `${countText(keys.copiedKeys - before)} keys copied again, ${countText(reports.count + this.#large.size)} waiting`;
     let line = this.#newLine("following");
-    for (let checks = 0, checkMs = 0; !isOver(); ) {
+    for (let checks = 0, checkMs = 0; !isOver();) {
       this.#parts.checkStop();
       if (clock.monotonicMs() >= checkMs) {
         await reports.catchUp();

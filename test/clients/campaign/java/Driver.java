@@ -63,11 +63,11 @@ public final class Driver {
         }
     }
 
-    public static void main(String[] arguments) {
+    static void main() {
         var threads = Executors.newCachedThreadPool();
         new BufferedReader(new InputStreamReader(System.in)).lines().forEach(line -> {
             List<String> words = List.of(line.split(" "));
-            threads.execute(() -> System.out.println(words.get(0) + " " + answer(words)));
+            threads.execute(() -> IO.println(words.get(0) + " " + answer(words)));
         });
         System.exit(0);
     }

@@ -68,7 +68,7 @@ export class CollectionsFixture {
   /** Lets turns pass until the background writes no more. */
   async settle(): Promise<void> {
     const { log } = partsOf(this.store);
-    for (let quiet = 0; quiet < QUIET_TURNS; ) {
+    for (let quiet = 0; quiet < QUIET_TURNS;) {
       const sequence = log.nextSequence;
       await this.store.nextTurn();
       quiet = sequence === log.nextSequence ? quiet + 1 : 0;
