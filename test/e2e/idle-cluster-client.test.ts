@@ -1,9 +1,10 @@
 /**
- * ioredis's cluster client with default options, in a cluster of one set. If it is idle while the writer is replaced, it then sends its
+ * ioredis 5's cluster client with default options, in a cluster of one set. If it is idle while the writer is replaced, it then sends its
  * reads to any node, on connections that have said READONLY. They have to show every answered write all the same.
+ * ioredis 6.2 asks for a new map instead.
  */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
-import { Cluster } from "ioredis";
+import { Cluster } from "ioredis-5";
 import { type ClusterProcess, DkvCluster, until } from "../support/dkv-cluster.ts";
 import { whyNoZookeeper } from "../support/zookeeper.ts";
 
@@ -17,7 +18,7 @@ async function numberAt(node: ClusterProcess, field: string): Promise<number> {
   return Number(new RegExp(`^${field}:(\\d+)`, "m").exec(`${await node.ask("INFO")}`)?.[1] ?? 0);
 }
 
-describe.skipIf(why !== "")("ioredis's Cluster with default options", () => {
+describe.skipIf(why !== "")("ioredis 5's Cluster with default options", () => {
   let cluster: DkvCluster;
 
   beforeAll(async () => {

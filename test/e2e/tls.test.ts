@@ -188,19 +188,25 @@ describe("clients", () => {
     node.destroy();
   });
 
-  test("Glide, which has no client certificates, is served with optional", async () => {
+  test.each([
+    ["yes", { kind: "bytes", clientCertificate: client.cert, clientKey: client.key } as const],
+    ["optional", undefined],
+  ])("Glide is served with tls-auth-clients %s", async (setting, mutualTls) => {
     Logger.init("off");
-    await ask("CONFIG", "SET", "tls-auth-clients", "optional");
+    await ask("CONFIG", "SET", "tls-auth-clients", setting);
     const glide = await GlideClient.createClient({
       addresses: [{ host: "127.0.0.1", port }],
       useTLS: true,
       requestTimeout: 30_000,
       advancedConfiguration: {
         connectionTimeout: 30_000,
-        tlsAdvancedConfiguration: { rootCertificates: authority.cert },
+        tlsAdvancedConfiguration: {
+          rootCertificates: authority.cert,
+          ...(mutualTls && { mutualTls }),
+        },
       },
     });
-    expect(await glide.incr("glide")).toBe(1);
+    expect(await glide.incr(`glide:${setting}`)).toBe(1);
     glide.close();
   });
 

@@ -3,6 +3,7 @@
  * defaults, since the promise is for programs as they are.
  */
 import { Cluster, Redis } from "ioredis";
+import { Cluster as Cluster5, Command as Command5 } from "ioredis-5";
 import type { ClusterMode } from "../../../src/cluster/current-topology.ts";
 import { SENTINEL_PORT } from "../target.ts";
 import { type ClusterClient, splitClient } from "./cluster-client.ts";
@@ -26,9 +27,12 @@ type Open = (options: ClientOptions) => ClusterClient;
 const SHARDED = {
   raw: ({ anyNode, timeoutMs }) => new RawClient(anyNode, timeoutMs),
   ioredis: ({ nodes }) => new IoredisClient(new Cluster([...nodes])),
-  // It never writes, so no MOVED tells it of a new writer.
+  // It never writes, so no MOVED tells it of a new writer. Version 5 then reads at replicas; 6.2 asks for a new map.
   "ioredis, idle": ({ nodes, anyNode, timeoutMs }) =>
-    splitClient(new RawClient(anyNode, timeoutMs), new IoredisClient(new Cluster([...nodes]))),
+    splitClient(
+      new RawClient(anyNode, timeoutMs),
+      new IoredisClient(new Cluster5([...nodes]) as never, Command5 as never),
+    ),
   "ioredis, scaleReads": ({ nodes }) =>
     new IoredisClient(new Cluster([...nodes], { scaleReads: "slave" })),
   "node-redis": ({ nodes }) => NodeRedisClient.ofCluster(nodes, false),
