@@ -1,6 +1,6 @@
 /** Topology: the same answers as a plain map, whatever the documents, and what mixtures of different times show. */
 import { expect, test } from "bun:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { SLOT_COUNT } from "../../src/base/slots/slot.ts";
 import type { SlotRange } from "../../src/base/slots/slot-ranges.ts";
 import type { NodeDocument, ReplicaSetDocument } from "../../src/cluster/coordination/documents.ts";

@@ -1,6 +1,6 @@
 /** The line syntax of configuration files. */
 import { describe, expect, test } from "bun:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { quoteArgument, splitArguments } from "../../src/config/quoting.ts";
 
 describe("splitArguments", () => {

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "bun:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { bytesOfText } from "../../src/console/page/bytes.ts";
 import { hashOfLocation, locationOfHash } from "../../src/console/page/keys/location.ts";
 import { Pager, type RowSource } from "../../src/console/page/keys/pager.ts";

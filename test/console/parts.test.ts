@@ -1,5 +1,5 @@
 import { describe, expect, test } from "bun:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { SystemClock } from "../../src/base/clock.ts";
 import { CommandRunner, type ConsoleCaller } from "../../src/console/api/command-runner.ts";
 import { ReplyDecoder } from "../../src/console/api/reply-decoder.ts";

@@ -7,7 +7,7 @@ import { afterAll, expect, test } from "bun:test";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { StartupError } from "../../src/base/errors.ts";
 import { ALL_NAMES, lookUp, REDACTED } from "../../src/config/catalogue.ts";
 import { Config } from "../../src/config/config.ts";

@@ -5,7 +5,7 @@
  */
 
 import { expect, test } from "bun:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { RecordType } from "../../src/base/record/record.ts";
 import { STORED_SLOT_COUNT } from "../../src/base/slots/database.ts";
 import { SLOT_COUNT } from "../../src/base/slots/slot.ts";

@@ -3,7 +3,7 @@
  * or junk behind it, it never reads as a state that never was. Each failure prints its seed.
  */
 import { expect, test } from "bun:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { CorruptionError } from "../../src/base/errors.ts";
 import { SLOT_COUNT } from "../../src/base/slots/slot.ts";
 import { decodeManifest, encodeManifestRecord } from "../../src/lsm/manifest/manifest.ts";

@@ -5,7 +5,7 @@
  */
 
 import { expect, test } from "bun:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { OBSTACLE_KINDS } from "../../src/base/obstacle-kinds.ts";
 import { BeyondLimit } from "../../src/rdb/byte-reader.ts";
 import { ImportReport } from "../../src/rdb/import-report.ts";

@@ -1,7 +1,7 @@
 /** The reader of search indexes in RDB files. Runs: 50 × DKV_FUZZ_RUNS (default 40); a failure prints its seed. */
 
 import { expect, test } from "bun:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { indexEntries } from "../../src/migration/load/index-entries.ts";
 import { ObstacleError } from "../../src/rdb/obstacles.ts";
 import { RdbReader } from "../../src/rdb/rdb-reader.ts";

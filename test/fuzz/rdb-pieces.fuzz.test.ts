@@ -1,7 +1,7 @@
 /** The decoders that work in pieces: CBOR and LZF. Runs: 20 × DKV_FUZZ_RUNS (default 40); a failure prints its seed. */
 
 import { expect, test } from "bun:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { BAD_FORMAT, BeyondLimit, ByteReader } from "../../src/rdb/byte-reader.ts";
 import { jsonOfCbor } from "../../src/rdb/cbor.ts";
 import { decompress, LzfStream } from "../../src/rdb/lzf.ts";

@@ -5,7 +5,7 @@
  */
 
 import { expect, test } from "bun:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { BAD_FORMAT } from "../../src/rdb/byte-reader.ts";
 import { readPayload } from "../../src/rdb/rdb-values.ts";
 import { length, string, ziplist, zipmap } from "../commands/dump/old-encodings.ts";

@@ -1,6 +1,6 @@
 /** The options of search commands. Runs: 25 × DKV_FUZZ_RUNS (default 40); a failure prints its seed. */
 import { expect, setDefaultTimeout, test } from "bun:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { MemoryAccount } from "../../src/base/memory/memory-account.ts";
 import { CommandError } from "../../src/base/reply-errors.ts";
 import { parseDefinition } from "../../src/commands/search/schema.ts";

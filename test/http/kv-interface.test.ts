@@ -1,7 +1,7 @@
 /** Values over HTTP, as curl and scripts use them, against a real server; what RESP shows of the same keys. */
 import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
 import * as net from "node:net";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { decodeKey } from "../../src/http/kv-interface.ts";
 import { HttpServer } from "./http-server.ts";
 

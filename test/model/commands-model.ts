@@ -5,7 +5,7 @@
  * DKV_MODEL_RUNS: sequences of pipelines (default 40). DKV_MODEL_SEED: the first seed; a failure prints its own.
  */
 import { expect } from "bun:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import {
   decodeReply,
   encodeRequest,

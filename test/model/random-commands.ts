@@ -2,7 +2,7 @@
  * Random commands over few keys, for comparing two servers: valid ones with arguments at the edges, and malformed ones.
  * Nothing here depends on the moment: keys expire at once, far away, or (in a group that waits) after some milliseconds.
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 
 /** Arguments as latin1 text. */
 export type Command = readonly string[];

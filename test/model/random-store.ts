@@ -1,5 +1,5 @@
 /** Random shapes of a store, and random steps to take it through, for comparing it with a Map. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 
 export const KIB = 1024;
 export const MIB = 1024 * KIB;

@@ -10,7 +10,7 @@
 import { expect, test } from "bun:test";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { DiskFileSystem, type FileSystem } from "../../src/base/disk/file-system.ts";
 import { MemoryAccount } from "../../src/base/memory/memory-account.ts";
 import { NAMES_FORMAT } from "../../src/base/record/formats.ts";

@@ -5,7 +5,7 @@
 
 import { expect, test } from "bun:test";
 import type { Socket } from "bun";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { MemoryAccount } from "../../src/base/memory/memory-account.ts";
 import { Statistics } from "../../src/execution/statistics/statistics.ts";
 import type { Effect } from "../../src/execution/withdraw-replies.ts";

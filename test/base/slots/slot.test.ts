@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { slotInSpace, storedSlotOf } from "../../../src/base/slots/database.ts";
 import { keySlotOf, slotOf } from "../../../src/base/slots/slot.ts";
 

@@ -1,6 +1,6 @@
 /** Messages about checkpoints: they survive, and nothing else is taken for one. */
 import { expect, test } from "bun:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { writeChecksum } from "../../../src/base/bytes/checksum.ts";
 import {
   CHUNK_BYTES_MAX,

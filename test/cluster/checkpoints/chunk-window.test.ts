@@ -1,6 +1,6 @@
 /** Which chunks are asked for: each byte once, whatever is lost, doubled or comes late. */
 import { expect, test } from "bun:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { type Chunk, ChunkWindow } from "../../../src/cluster/checkpoints/chunk-window.ts";
 
 const OPTIONS = { chunkBytes: 10, chunksMax: 3, retryMs: 100 };

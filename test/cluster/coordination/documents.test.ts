@@ -1,6 +1,6 @@
 /** Documents: round trips, refusals that name their place, and random bytes. */
 import { describe, expect, test } from "bun:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { AssertionError } from "../../../src/base/assert.ts";
 import { DOCUMENT_BYTES_MAX } from "../../../src/cluster/coordination/coordinator.ts";
 import {

@@ -1,6 +1,6 @@
 /** DUMP and RESTORE between dkv and redis-server 7.0, in both directions and in every encoding. */
 import { afterAll, beforeAll, expect, test } from "bun:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { DKV } from "../../support/dkv-program.ts";
 import {
   askValue,

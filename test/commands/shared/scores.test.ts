@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { doubleAt, formatShortest, parseDouble } from "../../../src/base/text/double.ts";
 import { replyScore } from "../../../src/commands/shared/scores.ts";
 import type { CommandContext } from "../../../src/execution/handler.ts";

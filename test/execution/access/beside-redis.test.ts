@@ -1,6 +1,6 @@
 /** ACL answers as redis-server 7.0 does: for random rules and every command, for mistakes, and when rights change. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { TARGETS } from "../../../src/execution/access/rule-targets.ts";
 import { COMMANDS, FLAG_ADMIN, FLAG_BLOCKING } from "../../../src/execution/table/command-table.ts";
 import type { Words } from "../../commands/generated/sample-values.ts";

@@ -1,5 +1,5 @@
 /** Random rules for users, and the requests that they are tried on. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { CATEGORIES, TARGETS } from "../../../src/execution/access/rule-targets.ts";
 import type { CommandSpec } from "../../../src/execution/table/command-table.ts";
 import { FIRST_KEY, formsOf, OTHER_KEY } from "../../commands/generated/command-forms.ts";

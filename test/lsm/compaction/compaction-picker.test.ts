@@ -1,7 +1,7 @@
 /** Runs test/golden/compaction-picker.txt; the words are explained there. Then what holds for levels of any kind. */
 import { describe, expect, test } from "bun:test";
 import { join } from "node:path";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import {
   type CompactionPick,
   type PickerInput,

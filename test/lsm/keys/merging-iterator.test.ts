@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import type { RecordIterator } from "../../../src/lsm/keys/iterator.ts";
 import { MergingIterator } from "../../../src/lsm/keys/merging-iterator.ts";
 import { compareRecords, positionOf, RecordView } from "../../../src/lsm/keys/order-key.ts";

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { RecordType } from "../../../src/base/record/record.ts";
 import { compareRecords, RecordView } from "../../../src/lsm/keys/order-key.ts";
 import { SortedSources } from "../../../src/lsm/worker/flush-sort.ts";

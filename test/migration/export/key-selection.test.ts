@@ -1,6 +1,6 @@
 /** Exports of a part of the data: which keys the file has, and which replica sets of a backup are restored for it. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { planExport } from "../../../src/app/directory/export-plan.ts";
 import { BaseUpload } from "../../../src/backup/repository/base-upload.ts";
 import type { RestoreWish } from "../../../src/backup/restore/choose-point.ts";

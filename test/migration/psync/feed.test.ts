@@ -1,6 +1,6 @@
 /** Feed against a model of a writer that fails as a script says. */
 import { expect, test } from "bun:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { SystemClock } from "../../../src/base/clock.ts";
 import type { ByteConnection } from "../../../src/migration/psync/byte-connection.ts";
 import { CommandCutter } from "../../../src/migration/psync/cutter.ts";

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { ReplyWriter } from "../../../src/resp/reply-writer.ts";
 import { readEntries, writeEntry } from "../../../src/routing/pubsub/mesh-codec.ts";
 

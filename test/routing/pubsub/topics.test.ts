@@ -1,5 +1,5 @@
 import { expect, spyOn, test } from "bun:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { Glob, matchesGlob } from "../../../src/base/text/glob.ts";
 import { Topics } from "../../../src/execution/pubsub/topics.ts";
 

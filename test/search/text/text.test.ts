@@ -1,6 +1,6 @@
 /** Stems and wildcard patterns. */
 import { expect, test } from "bun:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { toBytes } from "../../../src/base/bytes/byte-text.ts";
 import { type Language, stemOf } from "../../../src/search/text/stems.ts";
 import { fixedStartOf, wildcardTest } from "../../../src/search/text/wildcards.ts";

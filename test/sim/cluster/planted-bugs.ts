@@ -202,10 +202,10 @@ export const CLUSTER_BUGS: readonly ClusterBug[] = [
     name: "a failed sync is taken for done, as trying it again would be",
     file: "src/store/log/commit-pipeline.ts",
     correct: `      (error: Error) => {
-        this.#syncs.splice(this.#syncs.indexOf(sync), 1);
+        void this.#syncs.splice(this.#syncs.indexOf(sync), 1);
         this.#fail(error);`,
     wrong: `      () => {
-        this.#syncs.splice(this.#syncs.indexOf(sync), 1);
+        void this.#syncs.splice(this.#syncs.indexOf(sync), 1);
         this.#log.durableIndex = this.#log.writtenIndex;
         this.#replicator.onDurable(this.#log.writtenIndex);`,
     isRare: true,

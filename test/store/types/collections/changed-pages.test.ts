@@ -1,6 +1,6 @@
 /** Pages of the open frame are changed in place: what must hold of the units that do it, against a model. */
 import { expect, test } from "bun:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { Random } from "../../../../bench/load/random.ts";
 import type { Store } from "../../../../src/store/store.ts";
 import { UnitWork } from "../../../../src/store/units/interrupt.ts";

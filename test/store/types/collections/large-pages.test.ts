@@ -1,6 +1,6 @@
 /** Hashed and ordered pages against a Map and an array, over records in memory. */
 import { describe, expect, test } from "bun:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import {
   HashedPages,
   type HashedState,
