@@ -42,6 +42,10 @@ function withoutComments(text: string): string {
   return text.replace(/\/\*[\s\S]*?\*\//g, blank).replace(/(^|[^:"'`\\])\/\/.*$/gm, "$1");
 }
 
+test("every property is awaited, since it could otherwise not fail its test", () => {
+  expect(occurrences(CODE, /(?<!await )\bfc\.assert\(/)).toEqual([]);
+});
+
 test("every code file but tests opens with a block comment that says what it is", () => {
   const named = CODE.filter((name) => !isTest(name));
   const bare = named.filter((name) => !read(name).startsWith("/**"));

@@ -75,8 +75,8 @@ const ownersArbitrary = fc
     return owners.slice(0, SLOT_COUNT);
   });
 
-test("owners and runs are those of the documents", () => {
-  fc.assert(
+test("owners and runs are those of the documents", async () => {
+  await fc.assert(
     fc.property(ownersArbitrary, (owners) => {
       const indexes = [0, 1, 2, 3];
       const topology = topologyOf({

@@ -27,9 +27,9 @@ describe("splitArguments", () => {
   }
 });
 
-test("quoteArgument is undone by splitArguments", () => {
+test("quoteArgument is undone by splitArguments", async () => {
   const argument = fc.oneof(fc.string({ unit: "binary" }), fc.string({ unit: "grapheme" }));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(argument), (args) => {
       expect(splitArguments(args.map(quoteArgument).join(" "))).toEqual(args);
     }),

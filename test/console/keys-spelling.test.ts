@@ -33,8 +33,8 @@ const anyBytes = fc.string({
 });
 
 describe("the key browser's spelling", () => {
-  test("escaped bytes come back unchanged, and have nothing that a text box alters", () => {
-    fc.assert(
+  test("escaped bytes come back unchanged, and have nothing that a text box alters", async () => {
+    await fc.assert(
       fc.property(anyBytes, (bytes) => {
         expect(escapeBytes(bytes)).not.toMatch(/[\r\0\u202e\ufeff\ufffd]/);
         expect(unescapeBytes(escapeBytes(bytes))).toBe(bytes);
@@ -44,8 +44,8 @@ describe("the key browser's spelling", () => {
       expect(() => unescapeBytes(text)).toThrow("is no escape");
   });
 
-  test("the URL's hash carries any key, and the empty one", () => {
-    fc.assert(
+  test("the URL's hash carries any key, and the empty one", async () => {
+    await fc.assert(
       fc.property(anyBytes, fc.option(anyBytes, { nil: undefined }), (match, key) => {
         const at = { database: 3, match, type: "zset", key } as const;
         expect(locationOfHash(new URL(hashOfLocation(at), "http://localhost").hash)).toEqual(at);

@@ -45,7 +45,7 @@ test("microsText has three digits", () => {
   ]);
 });
 
-test("ReplyDecoder gives the same values wherever chunks end", () => {
+test("ReplyDecoder gives the same values wherever chunks end", async () => {
   const bytes = Buffer.from(
     "+OK\r\n*4\r\n*0\r\n*1\r\n*1\r\n:-5\r\n$-1\r\n$0\r\n\r\n$9\r\n01\r\n\xff5678\r\n$4\r\nab\r\n\r\n*-1\r\n-ERR no\r\n",
     "latin1",
@@ -64,7 +64,7 @@ test("ReplyDecoder gives the same values wherever chunks end", () => {
     for (const [at, end] of ends.entries()) decoder.push(bytes.subarray(ends[at - 1] ?? 0, end));
     expect(decoder.replies).toEqual(expected);
   });
-  fc.assert(property);
+  await fc.assert(property);
 });
 
 describe("CommandRunner", () => {

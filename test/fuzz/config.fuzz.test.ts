@@ -79,8 +79,8 @@ function expectStable(config: Config): void {
 
 test(
   "Config.load of any file loads or says why not",
-  () => {
-    fc.assert(
+  async () => {
+    await fc.assert(
       fc.property(fc.array(line, { maxLength: 12 }), (lines) => {
         writeFileSync(file, lines.join("\n"));
         const config = load([file]);
@@ -94,7 +94,7 @@ test(
 
 test(
   "Config.load of any flags and variables loads or says why not",
-  () => {
+  async () => {
     const flag = fc
       .tuple(name, fc.array(value, { maxLength: 3 }))
       .map(([first, rest]) => [`--${first}`, ...rest]);
@@ -103,7 +103,7 @@ test(
       fc.constantFrom("", "", "_FILE"),
       value,
     );
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.array(flag, { maxLength: 6 }),
         fc.array(variable, { maxLength: 3 }),
@@ -130,7 +130,7 @@ const IMAGE_SUFFIXES = [
 
 test(
   "the variables of other images load or are refused, show no password, and change nothing by default",
-  () => {
+  async () => {
     const flag = fc.oneof(
       fc.tuple(name, value).map(([first, rest]) => `--${first} ${rest}`),
       fc.constantFrom(
@@ -155,7 +155,7 @@ test(
       );
     const valuesOf = (config: Config) => DIRECTIVE_NAMES.map((each) => config.getString(each));
     const defaults = valuesOf(load([])!);
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(variable, { maxLength: 4 }), line, (variables, text) => {
         writeFileSync(file, text);
         const environment = Object.fromEntries(variables);
@@ -180,8 +180,8 @@ test(
 
 test(
   "splitArguments gives back what quoteArgument made of any text",
-  () => {
-    fc.assert(
+  async () => {
+    await fc.assert(
       fc.property(fc.array(fc.string({ unit: "binary" }), { maxLength: 5 }), (words) => {
         expect(splitArguments(words.map(quoteArgument).join(" "))).toEqual(words);
       }),

@@ -405,7 +405,7 @@ const runs = Number(process.env["DKV_FUZZ_RUNS"] ?? 40);
 
 test("Lsm agrees with a map", async () => {
   await fc.assert(
-    fc.asyncProperty(
+    fc.property(
       fc.array(step, { minLength: 3, maxLength: 25, size: "max" }),
       fc.record({
         forceAsync: fc.boolean(),

@@ -88,8 +88,8 @@ function decode(bytes: Uint8Array): VersionState | CorruptionError {
 const choices = fc.array(fc.nat(1000), { minLength: 1, maxLength: 8, size: "max" });
 const RUNS = Number(process.env["DKV_FUZZ_RUNS"] ?? 25);
 
-test("decodeManifest of a prefix answers the last whole state", () => {
-  fc.assert(
+test("decodeManifest of a prefix answers the last whole state", async () => {
+  await fc.assert(
     fc.property(choices, fc.nat(), (life_, seed) => {
       const { edits, states } = life(life_);
       const parts = edits.map(encodeManifestRecord);
@@ -116,8 +116,8 @@ test("decodeManifest of a prefix answers the last whole state", () => {
   );
 });
 
-test("decodeManifest reports a changed byte unless it is in the last edit", () => {
-  fc.assert(
+test("decodeManifest reports a changed byte unless it is in the last edit", async () => {
+  await fc.assert(
     fc.property(
       choices,
       fc.array(fc.tuple(fc.nat(), fc.integer({ min: 1, max: 255 })), {
@@ -151,8 +151,8 @@ test("decodeManifest reports a changed byte unless it is in the last edit", () =
   );
 });
 
-test("decodeManifest takes junk behind the last edit for a torn write", () => {
-  fc.assert(
+test("decodeManifest takes junk behind the last edit for a torn write", async () => {
+  await fc.assert(
     fc.property(choices, fc.uint8Array({ minLength: 1, maxLength: 200 }), (life_, junk) => {
       const { edits, states } = life(life_);
       const bytes = concat([...edits.map(encodeManifestRecord), junk]);

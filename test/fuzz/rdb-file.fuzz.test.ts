@@ -156,7 +156,7 @@ const changes = fc.array(fc.record({ at: fc.nat(400), value: byte }), {
 
 test(
   "RdbFile refuses a changed file, and without a checksum it reads or refuses it",
-  () => {
+  async () => {
     const property = fc.property(fc.constantFrom(...SAMPLES), changes, (sample, some) => {
       const bytes = Buffer.from(sample);
       for (const { at, value } of some)
@@ -167,7 +167,7 @@ test(
       bytes.fill(0, bytes.length - CHECKSUM_BYTES);
       expect(tryRead(bytes, true)).toEqual(tryRead(bytes, false)!);
     });
-    fc.assert(property, OPTIONS);
+    await fc.assert(property, OPTIONS);
   },
   TIMEOUT_MS,
 );

@@ -79,7 +79,7 @@ test("readIndexes gives up on a later version, and early on long data", () => {
 
 test(
   "damaged data gives definitions or an obstacle",
-  () => {
+  async () => {
     const sample = joined(indexData(23, withRules(9), HASH_INDEX));
     const change = fc.tuple(fc.integer({ min: ID_BYTES, max: sample.length - 1 }), fc.nat(255));
     const property = fc.property(fc.array(change, { minLength: 1, maxLength: 3 }), (changes) => {
@@ -91,7 +91,10 @@ test(
         expect(error).toBeInstanceOf(ObstacleError);
       }
     });
-    fc.assert(property, { numRuns: RUNS, ...(SEED === undefined ? {} : { seed: Number(SEED) }) });
+    await fc.assert(property, {
+      numRuns: RUNS,
+      ...(SEED === undefined ? {} : { seed: Number(SEED) }),
+    });
   },
   TIMEOUT_MS,
 );

@@ -98,7 +98,7 @@ const changes = fc.array(fc.tuple(fc.nat(), fc.nat(255)), { maxLength: 3 });
 
 test(
   "jsonOfCbor gives any value back, and makes JSON or an error of a damaged one",
-  () => {
+  async () => {
     const values = fc.jsonValue({ stringUnit: "binary" });
     const property = fc.property(
       values,
@@ -113,14 +113,14 @@ test(
         }
       },
     );
-    fc.assert(property, RUNS);
+    await fc.assert(property, RUNS);
   },
   TIMEOUT_MS,
 );
 
 test(
   "LzfStream gives and refuses the same as decompress",
-  () => {
+  async () => {
     const run = fc.tuple(fc.uint8Array({ minLength: 1, maxLength: 32 }), fc.nat(262), fc.nat(8191));
     const runs = fc.array(run, { minLength: 1, maxLength: 150, size: "max" });
     const property = fc.property(
@@ -158,7 +158,7 @@ test(
         );
       },
     );
-    fc.assert(property, { ...RUNS, numRuns: Math.ceil(RUNS.numRuns / 4) });
+    await fc.assert(property, { ...RUNS, numRuns: Math.ceil(RUNS.numRuns / 4) });
   },
   TIMEOUT_MS,
 );

@@ -68,8 +68,8 @@ const change = fc.record({ at: fc.nat(400), value: byte });
 
 test(
   "the reader of RDB payloads refuses damaged ones",
-  () => {
-    fc.assert(
+  async () => {
+    await fc.assert(
       fc.property(
         fc.constantFrom(...SAMPLES),
         fc.array(change, { minLength: 1, maxLength: 6 }),

@@ -54,7 +54,7 @@ test.each<[string, string, (words: string[], query: string) => void]>([
       expect(JSON.parse(JSON.stringify(definition))).toStrictEqual(definition);
     },
   ],
-])("damaged options of %s parse, or get an error for the client", (_, options, parse) => {
+])("damaged options of %s parse, or get an error for the client", async (_, options, parse) => {
   const sample = options.split(" ");
   parse(sample, "*");
   const inserted = fc.array(fc.constantFrom(...sample, ...ODD_WORDS), { maxLength: 1 });
@@ -71,10 +71,10 @@ test.each<[string, string, (words: string[], query: string) => void]>([
       }
     },
   );
-  fc.assert(property, SETTINGS);
+  await fc.assert(property, SETTINGS);
 });
 
-test("HIGHLIGHT adds only tags, and enough fragments of SUMMARIZE have each hit once", () => {
+test("HIGHLIGHT adds only tags, and enough fragments of SUMMARIZE have each hit once", async () => {
   const { selection } = new SearchPlan(new SearchArguments(["x"]), DEFINITION);
   const account = new MemoryAccount(1 << 30);
   const texts = fc.string({ unit: fc.constantFrom(..."xXy ,."), maxLength: 60, size: "max" });
@@ -89,10 +89,10 @@ test("HIGHLIGHT adds only tags, and enough fragments of SUMMARIZE have each hit 
     if (length === 0) expect(values.get("text")).toBe(marked);
     else expect(values.get("text")!.match(/<.>/g)).toEqual(marked.match(/<.>/g));
   });
-  fc.assert(property, SETTINGS);
+  await fc.assert(property, SETTINGS);
 });
 
-test("positions are near if any choice of one from each list is", () => {
+test("positions are near if any choice of one from each list is", async () => {
   const list = fc.subarray([0, 1, 2, 3, 4, 5, 6, 7, 8, 9], { minLength: 1, maxLength: 3 });
   const property = fc.property(
     fc.array(list, { minLength: 2, maxLength: 4 }),
@@ -106,5 +106,5 @@ test("positions are near if any choice of one from each list is", () => {
       return arePositionsNear(lists, { slop, isInOrder }) === hasChoice([]);
     },
   );
-  fc.assert(property, SETTINGS);
+  await fc.assert(property, SETTINGS);
 });

@@ -124,8 +124,8 @@ describe("PUT, GET, HEAD and DELETE of /kv/<key>", () => {
     expect(await server.ask("EXISTS", "k")).toBe(0);
   });
 
-  test("decodeKey undoes percent-encoding of any bytes and refuses what is not well formed", () => {
-    fc.assert(
+  test("decodeKey undoes percent-encoding of any bytes and refuses what is not well formed", async () => {
+    await fc.assert(
       fc.property(fc.uint8Array(), (key) => {
         expect(decodeKey(encode(key))).toEqual(Buffer.from(key));
       }),
@@ -208,7 +208,7 @@ describe("whatever is sent", () => {
       piece,
     );
     await fc.assert(
-      fc.asyncProperty(
+      fc.property(
         fc.constantFrom("GET", "PUT", "DELETE", "HEAD", "OPTIONS", "BREW"),
         fc.constantFrom("/kv/", "/cluster", "/metrics", "/", "", "//", "/kv"),
         piece,

@@ -186,7 +186,7 @@ export async function compareGroups(
   runs: number,
 ): Promise<void> {
   await fc.assert(
-    fc.asyncProperty(sequences, fc.constantFrom<2 | 3>(2, 3), async (sequence, protocol) => {
+    fc.property(sequences, fc.constantFrom<2 | 3>(2, 3), async (sequence, protocol) => {
       const player = await Player.open(ports, protocol);
       try {
         for (const group of sequence) await player.play(group);

@@ -414,7 +414,7 @@ test(
     using counts = new PatchCounts();
     const steps = fc.array(step, { minLength: 1, maxLength: 80, size: "max" });
     await fc.assert(
-      fc.asyncProperty(shape, steps, async (kind, all) => {
+      fc.property(shape, steps, async (kind, all) => {
         const subject = new Subject(kind);
         await subject.open();
         try {
@@ -429,9 +429,10 @@ test(
       }),
       {
         numRuns: RUNS,
-        timeout: STORE_MS_MAX,
-        interruptAfterTimeLimit: 2 * STORE_MS_MAX + RUNS * 10_000,
-        markInterruptAsFailure: true,
+        plugins: [
+          fc.timeout(STORE_MS_MAX),
+          fc.interruptAfterTimeLimit(2 * STORE_MS_MAX + RUNS * 10_000, { failOnInterrupt: true }),
+        ],
         ...(SEED === undefined ? {} : { seed: Number(SEED) }),
       },
     );

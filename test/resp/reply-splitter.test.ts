@@ -28,9 +28,9 @@ const reply = fc.letrec<{ reply: string }>((tie) => ({
   ),
 })).reply;
 
-test("finds every reply, wherever the stream is cut", () => {
+test("finds every reply, wherever the stream is cut", async () => {
   const cuts = fc.array(fc.integer({ min: 1, max: 30 }), { minLength: 1, maxLength: 200 });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(reply, { maxLength: 8 }), cuts, (replies, lengths) => {
       const found: string[] = [];
       const splitter = new ReplySplitter((each) => found.push(each.toString()));
@@ -45,9 +45,9 @@ test("finds every reply, wherever the stream is cut", () => {
   );
 });
 
-test("encoded requests are what the parser has read", () => {
+test("encoded requests are what the parser has read", async () => {
   const words = fc.array(fc.uint8Array({ maxLength: 20 }), { minLength: 1, maxLength: 6 });
-  fc.assert(
+  await fc.assert(
     fc.property(words, (args) => {
       const wire = Buffer.concat([
         Buffer.from(`*${args.length}\r\n`),

@@ -175,8 +175,8 @@ class Harness {
   }
 }
 
-test("replies leave in order, when they may, and all of them", () => {
-  fc.assert(
+test("replies leave in order, when they may, and all of them", async () => {
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 60 }), (steps) => {
       const harness = new Harness();
       for (const each of steps) {

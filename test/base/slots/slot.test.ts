@@ -24,7 +24,7 @@ test("the empty key, which has the store's own records, is in slot 0 by either h
   expect([slotOf(Buffer.of(), 0, 0, "crc32"), slotOf(Buffer.of(), 0, 0, "crc16")]).toEqual([0, 0]);
 });
 
-test("keySlotOf hashes the tag or the key, and looks at no byte beside the key", () => {
+test("keySlotOf hashes the tag or the key, and looks at no byte beside the key", async () => {
   const byte = fc.oneof(
     fc.constantFrom(...Buffer.from("{}")),
     fc.nat(255),
@@ -43,7 +43,7 @@ test("keySlotOf hashes the tag or the key, and looks at no byte beside the key",
     expect(keySlotOf(...place, "crc16")).toBe(plainCrc16(hashed) % 16_384);
     expect(keySlotOf(...place, "crc32")).toBe(Bun.hash.crc32(hashed) % 1024);
   });
-  fc.assert(property, { numRuns: 2000 });
+  await fc.assert(property, { numRuns: 2000 });
 });
 
 test("storedSlotOf uses crc16 in space 0 only", () => {

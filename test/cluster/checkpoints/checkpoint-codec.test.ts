@@ -71,8 +71,8 @@ test("fields that contradict each other, or are beyond bounds, are no message", 
   for (const message of wrong) expect(decodeCheckpoint(encodeCheckpoint(message))).toBeUndefined();
 });
 
-test("decodeCheckpoint of any parts throws nothing", () => {
-  void fc.assert(
+test("decodeCheckpoint of any parts throws nothing", async () => {
+  await fc.assert(
     fc.property(fc.array(fc.uint8Array({ maxLength: 80 }), { maxLength: 3 }), (parts) => {
       expect(decodeCheckpoint(parts)).toBeUndefined();
     }),
@@ -80,9 +80,9 @@ test("decodeCheckpoint of any parts throws nothing", () => {
   );
 });
 
-test("decodeCheckpoint of any fields with the right checksum throws nothing", () => {
+test("decodeCheckpoint of any fields with the right checksum throws nothing", async () => {
   const fields = fc.uint8Array({ maxLength: 60 });
-  void fc.assert(
+  await fc.assert(
     fc.property(fc.integer({ min: 0, max: 5 }), fields, (type, bytes) => {
       const head = new Uint8Array(24 + bytes.length);
       new DataView(head.buffer).setUint32(8, 0x43766b64, true);

@@ -43,10 +43,10 @@ test("ChunkWindow asks again for what does not come, and takes nothing twice or 
   expect(window.doneBytes).toBe(10);
 });
 
-test("ChunkWindow gets every byte once over a network that loses, doubles and reorders", () => {
+test("ChunkWindow gets every byte once over a network that loses, doubles and reorders", async () => {
   const sizes = fc.array(fc.integer({ min: 1, max: 60 }), { minLength: 1, maxLength: 5 });
-  const fates = fc.infiniteStream(fc.integer({ min: 0, max: 3 }));
-  void fc.assert(
+  const fates = fc.iterator(fc.integer({ min: 0, max: 3 }), { minLength: Infinity });
+  await fc.assert(
     fc.property(sizes, fates, (files, fate) => {
       const window = windowOf(...files);
       const here = files.map((size) => new Uint8Array(size));

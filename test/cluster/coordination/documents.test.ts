@@ -120,23 +120,23 @@ describe.each(ALL)("%s", (_name, codec, sample) => {
     expect(error.message).toContain(`format ${format} is of a newer version of dkv`);
   });
 
-  test("parse answers any bytes with a DocumentError", () => {
-    fc.assert(
+  test("parse answers any bytes with a DocumentError", async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 300 }), (data) => {
         errorOf(codec, data);
       }),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(fc.json(), (text) => {
         errorOf(codec, new TextEncoder().encode(text));
       }),
     );
   });
 
-  test("parse answers a damaged document with a DocumentError or a document of the schema", () => {
+  test("parse answers a damaged document with a DocumentError or a document of the schema", async () => {
     const encoded = codec.encode(sample);
     const damage = fc.array(fc.tuple(fc.nat(encoded.length - 1), fc.nat(255)), { maxLength: 4 });
-    fc.assert(
+    await fc.assert(
       fc.property(damage, fc.nat(encoded.length), (changes, length) => {
         const data = encoded.slice(0, length % 3 === 0 ? length : encoded.length);
         for (const [at, byte] of changes) if (at < data.length) data[at] = byte;

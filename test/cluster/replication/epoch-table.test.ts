@@ -19,8 +19,8 @@ function tableOf(log: readonly number[]): EpochTable {
   return table;
 }
 
-test("EpochTable.epochAt and slice say what each frame's epoch is", () => {
-  void fc.assert(
+test("EpochTable.epochAt and slice say what each frame's epoch is", async () => {
+  await fc.assert(
     fc.property(epochs, fc.nat(24), (log, cut) => {
       const table = tableOf(log);
       for (const [at, epoch] of log.entries()) expect(table.epochAt(at + 1)).toBe(epoch);
@@ -36,8 +36,8 @@ test("EpochTable.epochAt and slice say what each frame's epoch is", () => {
   );
 });
 
-test("EpochTable.commonPrefix is the greatest index whose epoch is the same in both", () => {
-  void fc.assert(
+test("EpochTable.commonPrefix is the greatest index whose epoch is the same in both", async () => {
+  await fc.assert(
     fc.property(epochs, epochs, (a, b) => {
       let expected = Math.min(a.length, b.length);
       while (expected > 0 && a[expected - 1] !== b[expected - 1]) expected--;
@@ -51,8 +51,8 @@ test("comparePositions puts a higher epoch before a higher index", () => {
   expect(comparePositions({ epoch: 2, index: 5 }, { epoch: 2, index: 9 })).toBeLessThan(0);
 });
 
-test("an epoch table survives encoding", () => {
-  void fc.assert(
+test("an epoch table survives encoding", async () => {
+  await fc.assert(
     fc.property(epochs, (log) => {
       const { runs, lastIndex } = tableOf(log);
       const bytes = new Uint8Array(runsBytes(runs, lastIndex));
@@ -64,8 +64,8 @@ test("an epoch table survives encoding", () => {
   );
 });
 
-test("readRuns of any bytes gives runs that ascend, or fails", () => {
-  void fc.assert(
+test("readRuns of any bytes gives runs that ascend, or fails", async () => {
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 40 }), (bytes) => {
       const reader = new FieldReader(bytes, 0, bytes.length);
       const { runs, last } = readRuns(reader);

@@ -104,8 +104,8 @@ test("fields that contradict each other are no message, though the checksum is r
   for (const message of wrong) expect(decodeMessage(encodeMessage(message))).toBeUndefined();
 });
 
-test("decodeMessage of any bytes throws nothing", () => {
-  void fc.assert(
+test("decodeMessage of any bytes throws nothing", async () => {
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 80 }), (bytes) => {
       expect(decodeMessage(bytes)).toBeUndefined();
     }),

@@ -38,9 +38,9 @@ test("I6: every commit quorum meets every seal quorum", () => {
   }
 });
 
-test("I6 across a change: what is jointly committed meets the seal quorums of both memberships", () => {
+test("I6 across a change: what is jointly committed meets the seal quorums of both memberships", async () => {
   const nodes = fc.subarray([..."abcdef"], { minLength: 1 });
-  void fc.assert(
+  await fc.assert(
     fc.property(nodes, nodes, fc.nat(5), fc.func(fc.boolean()), (old, next, q, holds) => {
       const writeQuorum = 1 + (q % Math.min(old.length, next.length));
       const memberships = [membershipOf(old, writeQuorum), membershipOf(next, writeQuorum)];

@@ -70,7 +70,7 @@ test("planMove leaves out what the set has, and what nobody has", () => {
   ]);
 });
 
-test("plans give every set its share by weight, move no slot without need, and are stable", () => {
+test("plans give every set its share by weight, move no slot without need, and are stable", async () => {
   const owners = fc.array(fc.integer({ min: 0, max: 4 }), {
     minLength: SLOT_COUNT,
     maxLength: SLOT_COUNT,
@@ -100,7 +100,7 @@ test("plans give every set its share by weight, move no slot without need, and a
     for (const { destination } of plan) expect(givers.has(destination)).toBe(false);
     expect(planShares(after)).toEqual([]);
   });
-  fc.assert(property, { numRuns: 50 });
+  await fc.assert(property, { numRuns: 50 });
 });
 
 test("a drain moves only what the set has, and keeps the others as they are to each other", () => {
@@ -134,7 +134,7 @@ function carryOut(sets: readonly PlannedSet[], moves: readonly PlannedMove[]): P
 
 const countRuns = (sets: readonly PlannedSet[]) => sets.flatMap(({ slots }) => slots).length;
 
-test("growth to 100 sets, one at a time, moves only each new set's share and stays below 560 runs", () => {
+test("growth to 100 sets, one at a time, moves only each new set's share and stays below 560 runs", async () => {
   const ids = fc.uniqueArray(fc.nat().map(String), { minLength: 100, maxLength: 100 });
   const property = fc.property(ids, ([first, ...others]) => {
     let sets: PlannedSet[] = [{ id: first!, slots: [whole], weight: 1 }];
@@ -147,7 +147,7 @@ test("growth to 100 sets, one at a time, moves only each new set's share and sta
     }
     expect(countRuns(sets)).toBeLessThan(560);
   });
-  fc.assert(property, { numRuns: 2, seed: 1, endOnFailure: true });
+  await fc.assert(property, { numRuns: 2, seed: 1, endOnFailure: true });
 });
 
 test("a drained set's slots go to the sets next to them", () => {

@@ -250,7 +250,7 @@ const anyEvent: fc.Arbitrary<SourceEvent> = fc.oneof(
   fc.constant<SourceEvent>({ type: "frozen", freeze: FREEZE }),
 );
 
-test("whatever happens in whatever order: without a decision nothing thaws or is dropped, and only what is complete flips", () => {
+test("whatever happens in whatever order: without a decision nothing thaws or is dropped, and only what is complete flips", async () => {
   const property = fc.property(
     fc.boolean(),
     fc.array(anyEvent, { maxLength: 60 }),
@@ -268,5 +268,5 @@ test("whatever happens in whatever order: without a decision nothing thaws or is
       }
     },
   );
-  fc.assert(property, { numRuns: 2000 });
+  await fc.assert(property, { numRuns: 2000 });
 });

@@ -418,7 +418,7 @@ const anyValue: fc.Arbitrary<string[]> = fc.oneof(
 test.skipIf(!HAS_REDIS)("random values go from server to server and back", async () => {
   await askValue(redis, "CONFIG", "SET", "rdbcompression", "yes");
   await fc.assert(
-    fc.asyncProperty(anyValue, async (command) => {
+    fc.property(anyValue, async (command) => {
       await expectTransfer(redis, dkv, [command]);
       await expectTransfer(dkv, redis, [command]);
       const dumped = String(await askValue(redis, "DUMP", "k"));

@@ -6,7 +6,7 @@ import { ReplyWriter } from "../../../src/resp/reply-writer.ts";
 test.each([
   [2, "+"],
   [3, ","],
-])("a measurement has its shortest digits in RESP%d", (protocol, marker) => {
+])("a measurement has its shortest digits in RESP%d", async (protocol, marker) => {
   const values = fc
     .tuple(fc.oneof(fc.integer(), fc.integer({ min: -2000, max: 2000 })), fc.nat(5))
     .map(([digits, decimals]) => digits / 10 ** decimals)
@@ -18,5 +18,9 @@ test.each([
       `*2\r\n:7\r\n${marker}${value}\r\n`,
     );
   });
-  fc.assert(hasDigits, { seed: 1, numRuns: 2000, examples: [[1], [100], [-10.05], [1999999.999]] });
+  await fc.assert(hasDigits, {
+    seed: 1,
+    numRuns: 2000,
+    examples: [[1], [100], [-10.05], [1999999.999]],
+  });
 });

@@ -13,7 +13,7 @@ function shown(score: number, isRedis74 = false): string {
   return text;
 }
 
-test("doubleAt reads what parseDouble reads", () => {
+test("doubleAt reads what parseDouble reads", async () => {
   const texts = fc.string({
     unit: fc.constantFrom(..."000112345678999..-e"),
     maxLength: 26,
@@ -24,10 +24,10 @@ test("doubleAt reads what parseDouble reads", () => {
       parseDouble(text) ?? Number.NaN,
     );
   });
-  fc.assert(property, { numRuns: 3000 });
+  await fc.assert(property, { numRuns: 3000 });
 });
 
-test("replyScore writes a text that means the score", () => {
+test("replyScore writes a text that means the score", async () => {
   const property = fc.property(
     fc.maxSafeInteger(),
     fc.nat(20),
@@ -36,7 +36,7 @@ test("replyScore writes a text that means the score", () => {
       expect(Number(shown(digits / base ** power))).toBe(digits / base ** power);
     },
   );
-  fc.assert(property, { numRuns: 3000 });
+  await fc.assert(property, { numRuns: 3000 });
 });
 
 test("replyScore rounds the 17th digit to even, as printf does", () => {
@@ -50,7 +50,7 @@ test("replyScore rounds the 17th digit to even, as printf does", () => {
   ]);
 });
 
-test("with 7.4, replyScore writes the shortest text, which means the score", () => {
+test("with 7.4, replyScore writes the shortest text, which means the score", async () => {
   const fractions = fc
     .tuple(fc.integer(), fc.nat(12), fc.nat(10))
     .map(([digits, shift, power]) => (digits * 3 ** shift) / 2 ** power);
@@ -58,5 +58,5 @@ test("with 7.4, replyScore writes the shortest text, which means the score", () 
     expect(shown(score, true)).toBe(formatShortest(score));
     expect(parseDouble(formatShortest(score))).toBe(score);
   });
-  fc.assert(property, { numRuns: 3000 });
+  await fc.assert(property, { numRuns: 3000 });
 });

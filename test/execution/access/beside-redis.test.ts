@@ -91,7 +91,7 @@ describe.skipIf(!HAS_REDIS)("dkv answers as redis-server", () => {
     const denial = (reply: ReplyValue) =>
       /^-NOPERM|ACL permissions/.test(`${reply}`) ? reply : "";
     const outcomes = new Set<string>();
-    for (const rules of fc.sample(ruleLists, { seed: SEED, numRuns: USERS })) {
+    for (const rules of await fc.sample(ruleLists, { seed: SEED, numRuns: USERS })) {
       const each = rules.map((rule) => ["ACL", "SETUSER", "u", rule]);
       await expectSame(admins, [wordsOf("ACL DELUSER u"), wordsOf("ACL SETUSER u"), ...each]);
       await expectLines(admins, "ACL GETUSER u", "ACL LIST", "ACL SETUSER u on >p");

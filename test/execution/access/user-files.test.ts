@@ -193,7 +193,7 @@ describe("aclfile", () => {
     expect(() => start("--aclfile", file)).toThrow("more than 4194304 bytes");
   });
 
-  test("takes back what ACL SAVE writes, whatever bytes the rules have", () => {
+  test("takes back what ACL SAVE writes, whatever bytes the rules have", async () => {
     const config = start("--aclfile", write("")).config;
     const odd = fc.string({ unit: fc.constantFrom(...`~%&+()"'\\*R \xe4\xff\t#>a`), maxLength: 7 });
     const words = fc.array(
@@ -216,7 +216,7 @@ describe("aclfile", () => {
       saveUsers(config, new Map([["\xe4", rules.text()]]));
       expect([...loadUsers(config, () => undefined)]).toEqual([["\xe4", rules.text()]]);
     };
-    fc.assert(fc.property(words, fc.boolean(), check), { seed: 1, numRuns: 150 });
+    await fc.assert(fc.property(words, fc.boolean(), check), { seed: 1, numRuns: 150 });
   });
 
   test("that is malformed or missing ends the start, and ACL LOAD then changes nothing", async () => {

@@ -180,8 +180,8 @@ const shapes = fc.array(
 );
 
 describe("pick by size", () => {
-  test("takes the table that a comparison of each with each finds cheapest", () => {
-    fc.assert(
+  test("takes the table that a comparison of each with each finds cheapest", async () => {
+    await fc.assert(
       fc.property(shapes, shapes, (above, below) => {
         const upper = levelOf(above, 1);
         const lower = levelOf(below, 1001);

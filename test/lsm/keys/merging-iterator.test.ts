@@ -58,8 +58,8 @@ const plain = fc.record({
   subKey: fc.nat(2),
 });
 
-test("MergingIterator gives the newest of every key and sub-key, in order", () => {
-  fc.assert(
+test("MergingIterator gives the newest of every key and sub-key, in order", async () => {
+  await fc.assert(
     fc.property(
       fc.array(fc.array(plain, { maxLength: 30 }), { maxLength: 7 }),
       fc.nat(3),

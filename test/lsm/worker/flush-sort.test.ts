@@ -15,8 +15,8 @@ const spec = fc.record({
   mark: fc.boolean(),
 });
 
-test("SortedSources orders records of several arenas, newest version first", () => {
-  fc.assert(
+test("SortedSources orders records of several arenas, newest version first", async () => {
+  await fc.assert(
     fc.property(
       fc.array(fc.array(spec, { minLength: 1, maxLength: 80 }), { minLength: 1, maxLength: 4 }),
       fc.nat(1),

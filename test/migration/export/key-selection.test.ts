@@ -11,7 +11,7 @@ import { MadeUpLine, newRepository, START_MS } from "../../backup/archive-fixtur
 import { askAll } from "../../support/dkv-cluster.ts";
 import { ExportScene, exportHere, run } from "./export-support.ts";
 
-test("KeySelection.slotsBy has the slot of every key that matches", () => {
+test("KeySelection.slotsBy has the slot of every key that matches", async () => {
   const pieces = [..."ab{{}}"].map((char) => [char, char]);
   const wildcards = [
     "* ",
@@ -27,7 +27,7 @@ test("KeySelection.slotsBy has the slot of every key that matches", () => {
   ];
   const piece = fc.constantFrom(...pieces, ...pieces, ...wildcards.map((pair) => pair.split(" ")));
   const pairs = fc.array(piece, { minLength: 1, maxLength: 7 });
-  fc.assert(
+  await fc.assert(
     fc.property(pairs, fc.constantFrom(...SLOT_HASHES), (parts, hash) => {
       const [match, key] = [0, 1].map((side) => parts.map((part) => part[side]).join(""));
       expect(hasSlot(new KeySelection({ match }).slotsBy(hash), slotOfName(key!, hash))).toBe(true);

@@ -88,8 +88,8 @@ function rowsOf(batch: CommandBatch): unknown[] {
   ]);
 }
 
-test("batches have every command once, and whole transactions, wherever the stream is cut", () => {
-  fc.assert(
+test("batches have every command once, and whole transactions, wherever the stream is cut", async () => {
+  await fc.assert(
     fc.property(fc.array(item, { maxLength: 40, size: "max" }), pieces, (items, lengths) => {
       const expected = model(items);
       const { cutter, batches, error } = cut(encode(items.flat()), lengths);
@@ -111,7 +111,7 @@ test("batches have every command once, and whole transactions, wherever the stre
   );
 });
 
-test("a damaged stream gives the commands before the damage, and never another kind of error", () => {
+test("a damaged stream gives the commands before the damage, and never another kind of error", async () => {
   const commands = [
     ["SET", "a", "1"],
     ["MULTI"],
@@ -122,7 +122,7 @@ test("a damaged stream gives the commands before the damage, and never another k
   ];
   const whole = encode([...commands, ...commands]);
   const change = fc.tuple(fc.nat(whole.length - 1), fc.constantFrom(..."*$\r\n#-09x\0"));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(change, { minLength: 1, maxLength: 3 }), pieces, (changes, lengths) => {
       const bytes = Buffer.from(whole);
       for (const [at, character] of changes) bytes.write(character, at, "latin1");

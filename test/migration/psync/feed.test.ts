@@ -128,30 +128,24 @@ const valuesOf = (all: readonly string[][][]) => all.flat().map(([, value]) => v
 test("every command is applied once through failures, a lack of memory, and a second run", async () => {
   const limit = fc.constantFrom(3, 1000);
   await fc.assert(
-    fc.asyncProperty(
-      groups,
-      faults,
-      fc.tuple(bytes, bytes),
-      limit,
-      async (all, script, sizes, max) => {
-        const writer = Object.assign(new ModelWriter(), { faults: [...script], commandsMax: max });
-        const warnings: string[] = [];
-        const options = { warn: (text: string) => warnings.push(text) };
-        await applyAll(feedOf(writer, options), all.slice(0, all.length >> 1), sizes[0]);
-        await applyAll(feedOf(writer, options), all, sizes[1]);
-        expect(writer.units.flat()).toEqual(valuesOf(all));
-        const isDivided = writer.units.some((unit) => unit[0]?.endsWith(".0") === false);
-        expect(isDivided).toBe(all.some((group) => group.length > max));
-        expect(warnings.some((text) => text.includes("applied in parts"))).toBe(isDivided);
-      },
-    ),
+    fc.property(groups, faults, fc.tuple(bytes, bytes), limit, async (all, script, sizes, max) => {
+      const writer = Object.assign(new ModelWriter(), { faults: [...script], commandsMax: max });
+      const warnings: string[] = [];
+      const options = { warn: (text: string) => warnings.push(text) };
+      await applyAll(feedOf(writer, options), all.slice(0, all.length >> 1), sizes[0]);
+      await applyAll(feedOf(writer, options), all, sizes[1]);
+      expect(writer.units.flat()).toEqual(valuesOf(all));
+      const isDivided = writer.units.some((unit) => unit[0]?.endsWith(".0") === false);
+      expect(isDivided).toBe(all.some((group) => group.length > max));
+      expect(warnings.some((text) => text.includes("applied in parts"))).toBe(isDivided);
+    }),
   );
 });
 
 test("skipping modules counts each refused command of a series once, and keeps its transaction whole", async () => {
   const names = fc.array(fc.constantFrom("ADD", "ADD", "TS.DEL", "TS.ADD"), { minLength: 1 });
   await fc.assert(
-    fc.asyncProperty(groups, faults, bytes, names, async (plain, script, size, cycle) => {
+    fc.property(groups, faults, bytes, names, async (plain, script, size, cycle) => {
       let count = 0;
       const all = plain.map((group) =>
         group.map((words) => words.with(0, cycle[count++ % cycle.length]!)),
@@ -174,7 +168,7 @@ test("skipping modules counts each refused command of a series once, and keeps i
 test("an error stops the feed exactly before its command or transaction", async () => {
   const name = fc.constantFrom("BAD", "NOSUCH");
   await fc.assert(
-    fc.asyncProperty(
+    fc.property(
       groups,
       faults,
       bytes,

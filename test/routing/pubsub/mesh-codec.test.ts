@@ -15,8 +15,8 @@ function encode(written: readonly (readonly [number, string, string])[]): Buffer
   return writer.buffer.subarray(0, writer.length);
 }
 
-test("readEntries returns what writeEntry has written, and notices a missing end", () => {
-  fc.assert(
+test("readEntries returns what writeEntry has written, and notices a missing end", async () => {
+  await fc.assert(
     fc.property(entries, (written) => {
       const encoded = encode(written);
       const read: unknown[] = [];
@@ -29,8 +29,8 @@ test("readEntries returns what writeEntry has written, and notices a missing end
   );
 });
 
-test("readEntries stays within damaged bytes", () => {
-  fc.assert(
+test("readEntries stays within damaged bytes", async () => {
+  await fc.assert(
     fc.property(entries, fc.nat(), fc.nat(255), (written, at, byte) => {
       const encoded = encode(written);
       encoded[at % encoded.length] = byte;

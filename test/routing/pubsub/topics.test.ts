@@ -5,7 +5,7 @@ import { Topics } from "../../../src/execution/pubsub/topics.ts";
 
 const text = (letters: string) => fc.string({ unit: fc.constantFrom(...letters), maxLength: 5 });
 
-test("Topics.matching finds the patterns that a search through all of them finds", () => {
+test("Topics.matching finds the patterns that a search through all of them finds", async () => {
   const changes = fc.array(fc.tuple(text("aab**?[]\\^-"), fc.boolean()), { minLength: 40 });
   const property = fc.property(changes, fc.array(text("aab*]\\")), (patterns, channels) => {
     const topics = new Topics<number>();
@@ -18,7 +18,7 @@ test("Topics.matching finds the patterns that a search through all of them finds
       expect(found.sort()).toEqual([...model].filter((each) => matchesGlob(each, channel)).sort());
     }
   });
-  fc.assert(property, { numRuns: 300 });
+  await fc.assert(property, { numRuns: 300 });
 });
 
 test("Topics.matching tries only patterns that begin and end as the channel does", () => {
@@ -30,7 +30,7 @@ test("Topics.matching tries only patterns that begin and end as the channel does
   expect(matches).toHaveBeenCalledTimes(2);
 });
 
-test("Topics keeps the listeners of a channel as a Set does", () => {
+test("Topics keeps the listeners of a channel as a Set does", async () => {
   const changes = fc.array(fc.tuple(fc.nat(60), fc.boolean()), { minLength: 200 });
   const property = fc.property(changes, (steps) => {
     const topics = new Topics<number>();
@@ -41,5 +41,5 @@ test("Topics keeps the listeners of a channel as a Set does", () => {
     }
     expect(topics.of("channel").get("c")?.listeners.toSorted() ?? []).toEqual([...model].sort());
   });
-  fc.assert(property);
+  await fc.assert(property);
 });

@@ -32,15 +32,15 @@ test.each<[Language, string, string]>([
   ["swedish", "bilarna", "bil"],
   ["tamil", "மரங்கள்", "மரங்"],
   ["turkish", "kitaplar", "kitap"],
-])("the %s stem of %s is %s, and no word loses all its bytes", (language, word, stem) => {
+])("the %s stem of %s is %s, and no word loses all its bytes", async (language, word, stem) => {
   expect(stemOf(toBytes(word), language)).toBe(toBytes(stem));
   const unit = fc.constantFrom(...[...word, "😀"].map(toBytes), "\xff", "1");
-  fc.assert(
+  await fc.assert(
     fc.property(fc.string({ unit, minLength: 1 }), (text) => stemOf(text, language) !== ""),
   );
 });
 
-test("a wildcard pattern matches as its regular expression does", () => {
+test("a wildcard pattern matches as its regular expression does", async () => {
   const sources: Record<string, string> = {
     "*": ".*",
     "?": ".",
@@ -56,5 +56,5 @@ test("a wildcard pattern matches as its regular expression does", () => {
     const isMatch = bytes.startsWith(fixedStartOf(pattern)) && wildcardTest(pattern)(bytes);
     return isMatch === new RegExp(`^${tokens.map((token) => sources[token]).join("")}$`).test(text);
   });
-  fc.assert(property, { numRuns: 3000 });
+  await fc.assert(property, { numRuns: 3000 });
 });

@@ -115,7 +115,7 @@ test("collections hold what their units wrote, whatever is taken back, written a
     endsTurn: fc.nat(9).map((chance) => chance === 0),
   });
   const units = fc.array(unit, { minLength: 20, maxLength: 120, size: "max" });
-  const property = fc.asyncProperty(units, async (steps) => {
+  const property = fc.property(units, async (steps) => {
     const fileSystem = new MemoryFileSystem();
     const { store } = await openStore(memoryStoreOptions(fileSystem));
     const model: Model = new Map();

@@ -36,7 +36,7 @@ function addSelected(pages: HashedPages): void {
 }
 
 describe("HashedPages", () => {
-  test("holds what a set holds while it grows and shrinks", () => {
+  test("holds what a set holds while it grows and shrinks", async () => {
     const steps = fc.array(fc.tuple(fc.integer({ min: -2, max: 3 }), fc.nat(3000)), {
       minLength: 50,
       maxLength: 250,
@@ -79,7 +79,7 @@ describe("HashedPages", () => {
       expect(found.sort()).toEqual([...model].sort());
       expect(pages.state.pageCount).toBeLessThanOrEqual(Math.max(1, model.size));
     });
-    fc.assert(property, { numRuns: 30 });
+    await fc.assert(property, { numRuns: 30 });
   });
 
   test("a pick passes over a page that has been emptied and joined since the first one", () => {
@@ -107,7 +107,7 @@ describe("HashedPages", () => {
     expect([pages.number, draws]).toEqual([1, []]);
   });
 
-  test("a scan meets what is there during all of it, while pages split and join", () => {
+  test("a scan meets what is there during all of it, while pages split and join", async () => {
     // After each page so many names come (or go), of which none is one of those that stay.
     const changes = fc.array(fc.integer({ min: -400, max: 400 }), { minLength: 1, maxLength: 20 });
     const property = fc.property(changes, fc.integer({ min: 1, max: 600 }), (steps, staying) => {
@@ -154,7 +154,7 @@ describe("HashedPages", () => {
       );
       expect({ cursor, missed }).toEqual({ cursor: 0, missed: [] });
     });
-    fc.assert(property, { numRuns: 30 });
+    await fc.assert(property, { numRuns: 30 });
   });
 });
 
@@ -190,7 +190,7 @@ describe("OrderedPages", () => {
     return Buffer.from(page.bytes.subarray(page.from, page.to)).toString("latin1");
   };
 
-  test("keeps elements where an array has them", () => {
+  test("keeps elements where an array has them", async () => {
     const steps = fc.array(fc.tuple(fc.boolean(), fc.double({ min: 0, max: 1, noNaN: true })), {
       minLength: 100,
       maxLength: 600,
@@ -221,10 +221,10 @@ describe("OrderedPages", () => {
       expect(pages.count).toBe(model.length);
       expect(model.map((_, rank) => textAt(pages, rank))).toEqual(model);
     });
-    fc.assert(property, { numRuns: 30 });
+    await fc.assert(property, { numRuns: 30 });
   });
 
-  test("finds the rank of a key as a sorted array does", () => {
+  test("finds the rank of a key as a sorted array does", async () => {
     const keys = fc.array(fc.tuple(fc.boolean(), fc.nat(2000)), {
       minLength: 100,
       maxLength: 1500,
@@ -254,7 +254,7 @@ describe("OrderedPages", () => {
       }
       expect(model.map((_, rank) => textAt(pages, rank))).toEqual(model);
     });
-    fc.assert(property, { numRuns: 20 });
+    await fc.assert(property, { numRuns: 20 });
   });
 
   test("gives numbers of pages again, so a queue does not use them up", () => {

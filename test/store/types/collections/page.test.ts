@@ -54,7 +54,7 @@ const step: fc.Arbitrary<Step> = fc.tuple(
 );
 
 describe("Page", () => {
-  test("holds what a map holds after any changes of a hash", () => {
+  test("holds what a map holds after any changes of a hash", async () => {
     const property = fc.property(fc.array(step, { maxLength: 200 }), (steps) => {
       const page = emptyPage(PageContent.HASH);
       const model = new Map<string, string>();
@@ -89,10 +89,10 @@ describe("Page", () => {
       expect(elementsOf(page, 0)).toEqual([...model]);
       expect(page.length).toBeLessThanOrEqual(length);
     });
-    fc.assert(property, { numRuns: 100 });
+    await fc.assert(property, { numRuns: 100 });
   });
 
-  test("keeps a list in the order of its positions", () => {
+  test("keeps a list in the order of its positions", async () => {
     const places = fc.array(fc.tuple(fc.nat(), text, fc.boolean()), { maxLength: 300 });
     const property = fc.property(places, (steps) => {
       const page = emptyPage(PageContent.LIST);
@@ -113,7 +113,7 @@ describe("Page", () => {
       }
       expect(elementsOf(page).map(([value]) => value)).toEqual(model);
     });
-    fc.assert(property, { numRuns: 100 });
+    await fc.assert(property, { numRuns: 100 });
   });
 
   test("moves an element of a sorted set with its score", () => {
