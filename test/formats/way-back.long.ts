@@ -93,6 +93,14 @@ async function change(nodes: readonly ClusterProcess[], release: Release): Promi
   }
 }
 
+/** A killed node counts as down for a moment when its former session ends, and FINALIZE is then refused. This leaves no session behind. */
+async function upgradeByStop(node: ClusterProcess): Promise<void> {
+  node.signal("SIGTERM");
+  await node.exited();
+  launch(node, "new");
+  await untilWritten();
+}
+
 /** Each node gets the writes, so most of them are forwarded. */
 async function writeEverywhere(): Promise<void> {
   for (const node of cluster.nodes) {
@@ -325,7 +333,7 @@ test.each([
 ])("FINALIZE answers with the format only when that is committed: %s", async (mode, inDoubt) => {
   const flags = ["--cluster-mode", mode, "--cluster-zookeeper-session-timeout", "10000"];
   await found({ sets: 1, nodesPerSet: 2, writeQuorum: 2, flags }, ["new", "old"]);
-  await change([cluster.nodes[1]!], "new");
+  await upgradeByStop(cluster.nodes[1]!);
   const writer = await cluster.writerOf("a");
   const replica = cluster.nodes.find((node) => node !== writer)!;
   const finalize = () => writer.pipeline([["FINALIZE"], ["PING"]]);
@@ -356,7 +364,7 @@ test("a format that only a former primary has got does not count as finalized", 
     "10000",
   ];
   await found({ sets: 1, nodesPerSet: 3, writeQuorum: 2, flags }, ["new", "new", "old"]);
-  await change([cluster.nodes[2]!], "new");
+  await upgradeByStop(cluster.nodes[2]!);
   const former = await cluster.writerOf("a");
   const others = cluster.nodes.filter((node) => node !== former);
   expect(await former.ask("SET", "kept", "1")).toBe("OK");
@@ -379,7 +387,7 @@ test("a format that only a former primary has got does not count as finalized", 
 test("a format does not count as finalized while a node of the set is too old for it", async () => {
   const flags = ["--cluster-zookeeper-session-timeout", "10000"];
   await found({ sets: 1, nodesPerSet: 3, writeQuorum: 2, flags }, ["new", "new", "old"]);
-  await change([cluster.nodes[2]!], "new");
+  await upgradeByStop(cluster.nodes[2]!);
   const writer = await cluster.writerOf("a");
   const behind = cluster.nodes.findLast((node) => node !== writer)!;
   // It counts as running until its session ends, so FINALIZE is committed without it.
