@@ -78,7 +78,8 @@ const sessions: Program = {
     const client = await load("redis")
       .createClient({ socket: { host: HOST, port } })
       .connect();
-    const { RedisStore } = load("connect-redis");
+    // The package exports nothing to require(), but Bun can load its module by the path.
+    const { RedisStore } = load("./node_modules/connect-redis/dist/connect-redis.js");
     const { Cookie } = load("express-session");
     const store = new RedisStore({ client });
     const savedTurns = new Map<string, number>();
