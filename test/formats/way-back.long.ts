@@ -394,7 +394,11 @@ test("a format does not count as finalized while a node of the set is too old fo
   await behind.kill();
   expect(await writer.ask("FINALIZE")).toBe(NEW_FORMAT);
   launch(behind, "old");
-  await until("it is named", async () => `${await portsTooOld()}` === `${behind.port}`);
+  await until("it is named", async () => {
+    // It ends if the primary sends it the frame of FINALIZE before learning its version.
+    if (!behind.isRunning) launch(behind, "old");
+    return `${await portsTooOld()}` === `${behind.port}`;
+  });
   expect((await status()).data).toMatchObject({ format: NEW_FORMAT, isFinalized: false });
 
   await change([behind], "new");
