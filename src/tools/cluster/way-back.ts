@@ -13,6 +13,8 @@ export interface WayBack {
   readonly oldestVersion: string;
   /** What the versions before that one lack. */
   readonly closedBy: string;
+  /** The addresses of the nodes that answer and cannot read the data of their set. */
+  readonly tooOld: readonly string[];
 }
 
 export const formatOf = ({ info }: AskedNode): number => Number(info.get("data_format") ?? 0);
@@ -54,12 +56,13 @@ export function wayBackOf(picture: ClusterPicture): WayBack | undefined {
   const speakers = sets.flatMap(({ nodes }) => nodes.find(({ isReachable }) => isReachable) ?? []);
   const format = Math.max(...told.map(formatOf));
   const isFinal = (node: AskedNode) => formatOf(node) === format && latestOf(node) === format;
+  const tooOld = tooOldIn(picture).map(formatAddress);
   return {
     format,
-    isFinalized:
-      (picture.isStandalone ? told : speakers).every(isFinal) && tooOldIn(picture).length === 0,
+    isFinalized: (picture.isStandalone ? told : speakers).every(isFinal) && tooOld.length === 0,
     oldestVersion: oldestOf(newest),
     closedBy: newest.info.get("data_oldest_version_for")!,
+    tooOld,
   };
 }
 

@@ -59,8 +59,11 @@ test("a node is not called too old for the format of another set", () => {
   expect(isFinalized(picture)).toBe(false);
 });
 
-test("a set with a node that is too old is not finalized", () => {
-  expect(isFinalized(pictureOf([setOf(FINALIZED, OLD)]))).toBe(false);
+test("a set with a node that is too old is not finalized, and the JSON names that node", () => {
+  expect(wayBackOf(pictureOf([setOf(FINALIZED, OLD)]))).toMatchObject({
+    isFinalized: false,
+    tooOld: ["127.0.0.1:7000"],
+  });
 });
 
 test("a node that is down is not called too old", () => {
