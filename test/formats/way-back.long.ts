@@ -95,8 +95,7 @@ async function change(nodes: readonly ClusterProcess[], release: Release): Promi
 
 /** A killed node counts as down for a moment when its former session ends, and FINALIZE is then refused. This leaves no session behind. */
 async function upgradeByStop(node: ClusterProcess): Promise<void> {
-  node.signal("SIGTERM");
-  await node.exited();
+  await node.stop();
   launch(node, "new");
   await untilWritten();
 }
@@ -396,7 +395,10 @@ test("a format does not count as finalized while a node of the set is too old fo
   launch(behind, "old");
   await until("it is named", async () => {
     // It ends if the primary sends it the frame of FINALIZE before learning its version.
-    if (!behind.isRunning) launch(behind, "old");
+    if (!behind.isRunning) {
+      expect(behind.output).toContain(`format ${NEW_FORMAT} is of a newer version of dkv`);
+      launch(behind, "old");
+    }
     return `${await portsTooOld()}` === `${behind.port}`;
   });
   expect((await status()).data).toMatchObject({ format: NEW_FORMAT, isFinalized: false });
