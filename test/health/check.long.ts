@@ -88,6 +88,22 @@ describe("a set on three machines", () => {
     }
   });
 
+  test("a user without INFO is told so, and no view says that the cluster has failed", async () => {
+    const [writer] = await site.roles();
+    await insist(writer, "ACL", "SETUSER", "blind", "on", ">secret", "+@all", "-info");
+    const view = (...words: [string, ...string[]]) =>
+      site.tool(...words, "--user", "blind", "-a", "secret");
+    await until("the slots count as served", async () => {
+      const { status, stdout } = await view("slots", "--json");
+      return status === 0 && JSON.parse(stdout).state === "ok";
+    });
+    expect(await view("status")).toMatchObject({
+      status: 1,
+      stdout: "",
+      stderr: expect.stringMatching(/NOPERM.*\n.*\+info/),
+    });
+  });
+
   test("a spare that does not answer fails the check", async () => {
     const spare = site.add();
     const isListed = async () => (await site.tool("check", "--without", "m4")).status === 0;

@@ -12,9 +12,9 @@ import type { ToolEnvironment } from "../environment.ts";
 import { addRotateCommand } from "../rotate/rotate-command.ts";
 import { addSetupCommands, type SetupEnvironment } from "../setup/setup-commands.ts";
 import { type Style, styleFor } from "../terminal/text-table.ts";
-import { EXIT_FAILED, EXIT_OK } from "../tool-error.ts";
+import { EXIT_FAILED, EXIT_OK, ToolError } from "../tool-error.ts";
 import { addCheckCommand } from "./check/check-command.ts";
-import { type ClusterPicture, withCamera } from "./cluster-picture.ts";
+import { askedNodes, type ClusterPicture, deniesInfo, withCamera } from "./cluster-picture.ts";
 import {
   backupLine,
   gatewayLine,
@@ -87,12 +87,15 @@ Examples:
 const VIEWS: readonly {
   readonly name: string;
   readonly about: string;
+  /** True if the view says nothing true without the nodes' INFO. */
+  readonly needsInfo?: boolean;
   show(picture: ClusterPicture, style: Style, findings: readonly Finding[]): string;
 }[] = [
   {
     name: "status",
     about:
       "Replica sets with their nodes: role, health, lag in frames, keys, load, memory; then the findings, each with what to do.",
+    needsInfo: true,
     show(picture, style, findings) {
       const head = [
         headline(picture, style, findings),
@@ -116,8 +119,19 @@ const VIEWS: readonly {
   { name: "slots", about: "Runs of slots with one owner, 0 to 1023.", show: slotsTable },
 ];
 
+/** Throws ToolError if the user may read the INFO of no node. All would otherwise seem to be missing. */
+function requireInfo(picture: ClusterPicture): void {
+  const nodes = askedNodes(picture);
+  const denying = nodes.find(deniesInfo);
+  if (denying === undefined || nodes.some(({ info }) => info.size > 0)) return;
+  throw new ToolError(`the state of the cluster is not known: ${denying.problem}`, {
+    hint: "Ask as another user, or add +info to this one with ACL SETUSER.",
+    exitCode: EXIT_FAILED,
+  });
+}
+
 function addViews(cluster: Command, environment: ToolEnvironment, keep: Keep): void {
-  for (const { name, about, show } of VIEWS) {
+  for (const { name, about, needsInfo, show } of VIEWS) {
     const view = addConnectionOptions(cluster.command(name))
       .description(about)
       .option("--json", "all that is known, as JSON")
@@ -129,6 +143,7 @@ function addViews(cluster: Command, environment: ToolEnvironment, keep: Keep): v
       const flags = view.opts<ShowFlags>();
       await withCamera(flags, environment, async (camera) => {
         const picture = await camera.take();
+        if (needsInfo) requireInfo(picture);
         const { stdout, variables } = environment;
         const findings = findingsIn(picture);
         const causes = causesIn(picture);

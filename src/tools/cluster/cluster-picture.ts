@@ -298,9 +298,15 @@ export async function withCamera<T>(
   }
 }
 
-/** Documents may still name a writer that is gone, or that has just been started anew: it must say so itself. */
+/** Documents may still name a writer that is gone, or that has just been started anew: it must say so itself, if it may be asked. */
 function isServed({ nodes }: SetPicture): boolean {
-  return nodes.some(({ role, info }) => role === "writer" && servesAsWriter(info));
+  const writer = nodes.find(({ role }) => role === "writer");
+  return writer !== undefined && (servesAsWriter(writer.info) || deniesInfo(writer));
+}
+
+/** Returns true if the node runs, but the user has no right to INFO. */
+export function deniesInfo({ problem }: AskedNode): boolean {
+  return problem?.includes("NOPERM") === true;
 }
 
 /** With `cluster-announce-role primary` every node says role:master. REQUIRES: the sections replication and dkv. */
