@@ -86,3 +86,7 @@ test("the format of a spare does not close the way back", () => {
   const picture = pictureOf([setOf(NOT_FINALIZED)], [FINALIZED]);
   expect(wayBackOf(picture)).toMatchObject({ format: 10, oldestVersion: "0.11.0" });
 });
+
+test("a set is not finalized while its primary reads a later format than the data has", () => {
+  expect(isFinalized(pictureOf([setOf(NOT_FINALIZED)]))).toBe(false);
+});
