@@ -8,6 +8,7 @@ import type { RecoveryEnvironment } from "./cluster/recover-command.ts";
 import type { ToolEnvironment } from "./environment.ts";
 import { importCommand } from "./import/import-command.ts";
 import type { SetupEnvironment } from "./setup/setup-commands.ts";
+import { commanderOutput } from "./terminal/commander-output.ts";
 import { EXIT_NOT_DONE, EXIT_OK, ToolError } from "./tool-error.ts";
 import { verifyCommand } from "./verify/verify-command.ts";
 
@@ -16,7 +17,7 @@ export async function runTool(
   argv: readonly string[],
   environment: RecoveryEnvironment & SetupEnvironment,
 ): Promise<number> {
-  const { command, stdout, stderr } = environment;
+  const { command, stderr } = environment;
   let status = EXIT_OK;
   const keep = (outcome: number): void => {
     status = outcome;
@@ -40,10 +41,7 @@ export async function runTool(
     return error.exitCode;
   }
   function configure(each: Command, of: ToolEnvironment): void {
-    each.exitOverride().configureOutput({
-      writeOut: (text) => stdout.write(text),
-      writeErr: (text) => of.stderr.write(text),
-    });
+    each.exitOverride().configureOutput(commanderOutput(of));
     each.showHelpAfterError(`Try --help.`);
     for (const inner of each.commands) configure(inner, of);
   }

@@ -17,6 +17,7 @@ import { formatDuration } from "../../base/text/duration.ts";
 import { bytesText, counted } from "../../base/text/figures.ts";
 import { BACKUP } from "../../config/backup-directives.ts";
 import { toVariable } from "../../config/sources.ts";
+import { commanderOutput } from "../../tools/terminal/commander-output.ts";
 import { styleFor } from "../../tools/terminal/text-table.ts";
 import { addRepositoryOptions } from "../shared/backup-options.ts";
 import { historyJson, historyLines, listHistory, problemJson } from "./backup-list.ts";
@@ -57,7 +58,7 @@ export async function runBackup(
   argv: readonly string[],
   environment: BackupEnvironment,
 ): Promise<number> {
-  const { command, stdout, stderr } = environment;
+  const { command } = environment;
   let status = EXIT_DONE;
   const program = new Command(`${command} backup`)
     .description(
@@ -65,10 +66,7 @@ export async function runBackup(
         `that reaches it, also while servers write there. ${command} restore brings the data back.`,
     )
     .exitOverride()
-    .configureOutput({
-      writeOut: (text) => stdout.write(text),
-      writeErr: (text) => stderr.write(text),
-    })
+    .configureOutput(commanderOutput(environment))
     .showHelpAfterError("Try --help.");
   const add = <Flags extends BackupFlags>(inner: Command, action: Action<Flags>): void => {
     inner.argument("<repository>", "the server's backup-to: a directory, or s3://bucket/prefix");

@@ -18,7 +18,8 @@ import { cutLog } from "../../store/repair/cut-log.ts";
 import { listGivenUp } from "../../store/repair/given-up.ts";
 import { planCut, readDirectory } from "../../store/repair/plan-cut.ts";
 import { listUnreadable } from "../../store/repair/unreadable.ts";
-import { type Printed, parseArguments } from "../shared/command-arguments.ts";
+import type { Printed } from "../../tools/terminal/commander-output.ts";
+import { parseArguments } from "../shared/command-arguments.ts";
 import { type BlockPlan, giveUpBlocks, planBlocks } from "./give-up-blocks.ts";
 import {
   formatBlockPlan,

@@ -23,8 +23,8 @@ import {
   UsersFileError,
   writeUsersFile,
 } from "../../store/directory/users-file.ts";
+import type { Printed } from "../../tools/terminal/commander-output.ts";
 import { openCoordinator, untilConnected } from "../node/open-coordinator.ts";
-import type { Printed } from "../shared/command-arguments.ts";
 
 const EXIT_DONE = 0;
 const EXIT_REFUSED = 2;

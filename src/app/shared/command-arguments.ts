@@ -1,21 +1,14 @@
 /** Parses the arguments of commands that run in this process. Commander neither prints to the console nor exits by itself. */
 import { type Command, CommanderError } from "commander";
-
-export interface Printed {
-  readonly stdout: { write(text: string): unknown };
-  readonly stderr: { write(text: string): unknown };
-}
+import { commanderOutput, type Printed } from "../../tools/terminal/commander-output.ts";
 
 /** "help": the help text was requested and has been printed. "wrong": the error has been printed. */
 export function parseArguments(
   program: Command,
   argv: readonly string[],
-  { stdout, stderr }: Printed,
+  printed: Printed,
 ): "parsed" | "help" | "wrong" {
-  program.exitOverride().configureOutput({
-    writeOut: (text) => stdout.write(text),
-    writeErr: (text) => stderr.write(text),
-  });
+  program.exitOverride().configureOutput(commanderOutput(printed));
   try {
     program.parse([...argv], { from: "user" });
     return "parsed";
