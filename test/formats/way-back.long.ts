@@ -396,7 +396,8 @@ test("a format does not count as finalized while a node of the set is too old fo
   await until("it is named", async () => {
     // It ends if the primary sends it the frame of FINALIZE before learning its version.
     if (!behind.isRunning) {
-      expect(behind.output).toContain(`format ${NEW_FORMAT} is of a newer version of dkv`);
+      const lastLine = behind.output.trimEnd().split("\n").at(-1);
+      expect(lastLine).toContain(`format ${NEW_FORMAT} is of a newer version of dkv`);
       launch(behind, "old");
     }
     return `${await portsTooOld()}` === `${behind.port}`;

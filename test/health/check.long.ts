@@ -97,6 +97,11 @@ describe("a set on three machines", () => {
       const { status, stdout } = await view("slots", "--json");
       return status === 0 && JSON.parse(stdout).state === "ok";
     });
+    const { mode } = JSON.parse((await site.tool("status", "--json")).stdout);
+    expect(JSON.parse((await view("nodes", "--json")).stdout)).toMatchObject({
+      mode,
+      findings: [],
+    });
     expect(await view("status")).toMatchObject({
       status: 1,
       stdout: "",

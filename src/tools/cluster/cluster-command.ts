@@ -12,9 +12,9 @@ import type { ToolEnvironment } from "../environment.ts";
 import { addRotateCommand } from "../rotate/rotate-command.ts";
 import { addSetupCommands, type SetupEnvironment } from "../setup/setup-commands.ts";
 import { type Style, styleFor } from "../terminal/text-table.ts";
-import { EXIT_FAILED, EXIT_OK, ToolError } from "../tool-error.ts";
+import { EXIT_FAILED, EXIT_OK } from "../tool-error.ts";
 import { addCheckCommand } from "./check/check-command.ts";
-import { askedNodes, type ClusterPicture, deniesInfo, withCamera } from "./cluster-picture.ts";
+import { type ClusterPicture, infoDenialIn, requireInfo, withCamera } from "./cluster-picture.ts";
 import {
   backupLine,
   gatewayLine,
@@ -119,15 +119,15 @@ const VIEWS: readonly {
   { name: "slots", about: "Runs of slots with one owner, 0 to 1023.", show: slotsTable },
 ];
 
-/** Throws ToolError if the user may read the INFO of no node. All would otherwise seem to be missing. */
-function requireInfo(picture: ClusterPicture): void {
-  const nodes = askedNodes(picture);
-  const denying = nodes.find(deniesInfo);
-  if (denying === undefined || nodes.some(({ info }) => info.size > 0)) return;
-  throw new ToolError(`the state of the cluster is not known: ${denying.problem}`, {
-    hint: "Ask as another user, or add +info to this one with ACL SETUSER.",
-    exitCode: EXIT_FAILED,
-  });
+function jsonOf(picture: ClusterPicture) {
+  const hasInfo = infoDenialIn(picture) === undefined;
+  const causes = hasInfo ? causesIn(picture) : [];
+  return {
+    ...pictureJson(picture),
+    data: wayBackOf(picture),
+    findings: hasInfo ? findingsIn(picture) : [],
+    ...(causes.length > 0 && { causes }),
+  };
 }
 
 function addViews(cluster: Command, environment: ToolEnvironment, keep: Keep): void {
@@ -145,16 +145,11 @@ function addViews(cluster: Command, environment: ToolEnvironment, keep: Keep): v
         const picture = await camera.take();
         if (needsInfo) requireInfo(picture);
         const { stdout, variables } = environment;
-        const findings = findingsIn(picture);
-        const causes = causesIn(picture);
-        const text = show(picture, styleFor(stdout, variables), findings);
-        const json = {
-          ...pictureJson(picture),
-          data: wayBackOf(picture),
-          findings,
-          ...(causes.length > 0 && { causes }),
-        };
-        stdout.write(flags.json ? `${JSON.stringify(json, null, 2)}\n` : text);
+        stdout.write(
+          flags.json
+            ? `${JSON.stringify(jsonOf(picture), null, 2)}\n`
+            : show(picture, styleFor(stdout, variables), findingsIn(picture)),
+        );
         keep(picture.isOk ? EXIT_OK : EXIT_FAILED);
       });
     });

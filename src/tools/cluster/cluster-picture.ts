@@ -15,6 +15,7 @@ import { addressesOf, type ConnectionFlags, clientOptions } from "../client/conn
 import { infoFields, listOf, mapOf, type ReplyValue, textOf } from "../client/reply-value.ts";
 import {
   type ClientOptions,
+  errorOf,
   formatAddress,
   HINTS,
   RespClient,
@@ -22,7 +23,7 @@ import {
 } from "../client/resp-client.ts";
 import { CLIENT_SLOTS_PER_SLOT } from "../client/slot-report.ts";
 import type { ToolEnvironment } from "../environment.ts";
-import { ToolError } from "../tool-error.ts";
+import { EXIT_FAILED, ToolError } from "../tool-error.ts";
 
 export interface AskedNode extends ServerAddress {
   readonly id: string;
@@ -157,8 +158,12 @@ export class ClusterCamera implements ClusterView {
     const nodesText = textOf(await askMap(ask, "NODES"));
     const info = textOf(await askMap(ask, "INFO"));
     const clusterInfo = infoFields(info);
-    // The guide may be the only node that can be reached from here. Older nodes show no mode, and INFO may be refused.
-    const isPlain = (await ask(["INFO", "dkv"])).includes("cluster_mode:plain");
+    // The guide may be the only node that can be reached from here. Older nodes show no mode.
+    const own = await ask(["INFO", "dkv"]);
+    const isPlain =
+      errorOf(own) === undefined
+        ? own.includes("cluster_mode:plain")
+        : (await ask(["CLUSTER", "INFO"])).includes("cluster support disabled");
     const answer = await askLayout(ask);
     const layout = typeof answer === "string" ? undefined : answer;
     const epochs = epochsOf(nodesText);
@@ -307,6 +312,22 @@ function isServed({ nodes }: SetPicture): boolean {
 /** Returns true if the node runs, but the user has no right to INFO. */
 export function deniesInfo({ problem }: AskedNode): boolean {
   return problem?.includes("NOPERM") === true;
+}
+
+/** Returns a node's refusal if the user may read the INFO of no node. By the rules of health, all would seem to be missing. */
+export function infoDenialIn(picture: ClusterPicture): string | undefined {
+  const nodes = askedNodes(picture);
+  return nodes.some(({ info }) => info.size > 0) ? undefined : nodes.find(deniesInfo)?.problem;
+}
+
+/** Throws ToolError if the user may read the INFO of no node. */
+export function requireInfo(picture: ClusterPicture): void {
+  const denial = infoDenialIn(picture);
+  if (denial === undefined) return;
+  throw new ToolError(`the state of the cluster is not known: ${denial}`, {
+    hint: "Ask as another user, or add +info to this one with ACL SETUSER.",
+    exitCode: EXIT_FAILED,
+  });
 }
 
 /** With `cluster-announce-role primary` every node says role:master. REQUIRES: the sections replication and dkv. */

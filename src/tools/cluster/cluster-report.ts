@@ -21,6 +21,7 @@ import {
   allNodes,
   askedNodes,
   type ClusterPicture,
+  deniesInfo,
   type NodePicture,
   type SetPicture,
 } from "./cluster-picture.ts";
@@ -52,7 +53,7 @@ function keysOf({ info, isReachable }: NodePicture): number | undefined {
 
 function healthText(node: NodePicture, style: Style): string {
   if (node.health === "fail") return style.bad("fail");
-  if (!node.isReachable) return style.bad("no answer");
+  if (!node.isReachable && !deniesInfo(node)) return style.bad("no answer");
   const disk = node.info.get("disk_health");
   if (disk === "stalled" || disk === "corrupt") return style.bad(disk);
   return node.health === "online" ? style.good("online") : style.warn(node.health);

@@ -14,6 +14,7 @@ import {
   type ClusterPicture,
   type ClusterView,
   type NodePicture,
+  requireInfo,
 } from "./cluster-picture.ts";
 import { backupLine, headline, statusTable } from "./cluster-report.ts";
 import { openMovesOf } from "./move-plan.ts";
@@ -127,6 +128,7 @@ function describer(camera: ClusterView, style: Style): (nowMs: number) => Promis
   return async (nowMs) => {
     try {
       const picture = await camera.take();
+      requireInfo(picture);
       const findings = findingsIn(picture);
       const head = headline(picture, style, findings);
       const load = throughput.line(allNodes(picture), nowMs);

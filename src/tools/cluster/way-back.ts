@@ -77,7 +77,7 @@ export function wayBackLines(picture: ClusterPicture): string[] {
   if (wayBack === undefined) return [];
   const warnings = tooOldIn(picture).map(
     (node) =>
-      `${formatAddress(node)} runs dkv ${versionOf(node)}, which cannot read the data of its set. Upgrade it, or a failover may stop that set.`,
+      `${formatAddress(node)} runs dkv ${versionOf(node)}, which cannot read the latest format in its set. Upgrade it, or a failover may stop that set.`,
   );
   return [wayBackText(wayBack), ...warnings];
 }

@@ -20,7 +20,7 @@ function shardOf(ports: readonly number[]): string {
 }
 
 /** Runs a view. `infos` has each node's reply to INFO. */
-async function view(name: string, infos: readonly string[]): Promise<ToolResult> {
+async function view(words: string, infos: readonly string[]): Promise<ToolResult> {
   const ports: number[] = [];
   const replyTo = ([command, subcommand]: string[], info: string): string => {
     if (command === "INFO") return info;
@@ -36,7 +36,7 @@ async function view(name: string, infos: readonly string[]): Promise<ToolResult>
   });
   ports.push(...listeners.map(({ port }) => port));
   try {
-    return await runTool(["cluster", name, "-p", `${ports[0]}`]);
+    return await runTool(["cluster", ...words.split(" "), "-p", `${ports[0]}`]);
   } finally {
     for (const listener of listeners) listener.stop(true);
   }
@@ -65,6 +65,17 @@ test("another error than NOPERM is no missing right, and that primary does not c
   });
 });
 
-test("the slots are shown without the right to INFO", async () => {
-  expect(await view("slots", [DENIED])).toMatchObject({ status: 0, stderr: "" });
+test("the slots and nodes are shown without the right to INFO, and no node seems silent", async () => {
+  const all = [DENIED, DENIED, DENIED];
+  const slots = await view("slots --json", all);
+  expect(slots).toMatchObject({ status: 0, stderr: "" });
+  expect(JSON.parse(slots.stdout)).toMatchObject({ state: "ok", mode: "sharded", findings: [] });
+  expect((await view("nodes", all)).stdout.match(/online|no answer/g)).toEqual(
+    all.map(() => "online"),
+  );
+});
+
+test("watch names the missing right in place of findings", async () => {
+  const { stdout } = await view("watch -n 1", [DENIED, DENIED, DENIED]);
+  expect(stdout).toMatch(/^\S+ \S+ the state of the cluster is not known: NOPERM[^;]*$/);
 });
