@@ -15,6 +15,8 @@ const READ_RATE_MIN = 100_000;
 const WRITE_AMPLIFICATION_MAX = 10;
 const SPACE_AMPLIFICATION_MAX = 1.3;
 const REPLAY_MEGABYTES_MIN = 200;
+/** The time of a start varies by this share or more, so a smaller difference shows no replay. */
+const START_NOISE_SHARE = 0.1;
 
 /** One phase of load: what the generator and the prober saw, and what it cost the server. */
 export interface Phase {
@@ -82,7 +84,7 @@ export function largeBudgets(result: LargeResult, memoryBudgetBytes: number): Bu
   const liveBytes = keys * RECORD_BYTES;
   const space = total(Object.values(result.spaceAfterOverwrite)) / liveBytes;
   const worstCount = Math.max(...Object.values(sizes).map((size) => Math.abs(size - keys)));
-  const replayed = restart.logBytes > 0 ? replayRate(restart) : undefined;
+  const replayed = replayRate(restart);
   return [
     atLeast("load, commands a second", rateOf(load), LOAD_RATE_MIN),
     atMost("load: longest stall seen by the prober, ms", load.probe.maxMs, STALL_MS_MAX),
@@ -99,10 +101,13 @@ export function largeBudgets(result: LargeResult, memoryBudgetBytes: number): Bu
   ];
 }
 
-function replayRate(restart: LargeResult["restart"]): number {
+/** Returns MB a second; undefined if the two starts are too alike to show a replay. */
+export function replayRate(restart: LargeResult["restart"]): number | undefined {
   const { quiet } = restart;
-  const milliseconds = Math.max(1, restart.readyMs - quiet.readyMs);
-  return (restart.logBytes - quiet.logBytes) / 1e6 / (milliseconds / 1000);
+  const bytes = restart.logBytes - quiet.logBytes;
+  const milliseconds = restart.readyMs - quiet.readyMs;
+  if (bytes <= 0 || milliseconds <= quiet.readyMs * START_NOISE_SHARE) return undefined;
+  return bytes / 1e6 / (milliseconds / 1000);
 }
 
 function startText({ readyMs, logBytes }: { readyMs: number; logBytes: number }): string {
