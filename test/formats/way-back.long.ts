@@ -95,7 +95,7 @@ async function change(nodes: readonly ClusterProcess[], release: Release): Promi
 
 /** A killed node counts as down for a moment when its former session ends, and FINALIZE is then refused. This leaves no session behind. */
 async function upgradeByStop(node: ClusterProcess): Promise<void> {
-  await node.stop();
+  expect(await node.stop()).toBe(true);
   launch(node, "new");
   await untilWritten();
 }
