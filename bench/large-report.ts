@@ -101,13 +101,18 @@ export function largeBudgets(result: LargeResult, memoryBudgetBytes: number): Bu
   ];
 }
 
-/** Returns MB a second; undefined if the two starts are too alike to show a replay. */
+/**
+ * Returns MB a second. A difference within the noise counts as all of the noise, which gives a lower bound.
+ * The result is undefined if that bound meets the budget, or if the crash left no more log than the quiet stop.
+ */
 export function replayRate(restart: LargeResult["restart"]): number | undefined {
   const { quiet } = restart;
   const bytes = restart.logBytes - quiet.logBytes;
   const milliseconds = restart.readyMs - quiet.readyMs;
-  if (bytes <= 0 || milliseconds <= quiet.readyMs * START_NOISE_SHARE) return undefined;
-  return bytes / 1e6 / (milliseconds / 1000);
+  if (bytes <= 0) return undefined;
+  const noiseMs = quiet.readyMs * START_NOISE_SHARE;
+  const rate = bytes / 1e6 / (Math.max(milliseconds, noiseMs) / 1000);
+  return milliseconds <= noiseMs && rate >= REPLAY_MEGABYTES_MIN ? undefined : rate;
 }
 
 function startText({ readyMs, logBytes }: { readyMs: number; logBytes: number }): string {
