@@ -49,14 +49,12 @@ import { LOADED_BYTES_MIN } from "./config/memory-limit.ts";
 import type { HttpPort, HttpPortOptions } from "./http/http-port.ts";
 import { passRedisFiles } from "./migration/load/first-start.ts";
 import { openTablesMax } from "./server/ports/admission.ts";
-import { IDENTITY_FILE, refuseUnfinishedRestore, STORE_FOLDERS } from "./store/directory/layout.ts";
+import { refuseUnfinishedRestore, STORE_FOLDERS } from "./store/directory/layout.ts";
 import { PoisonedFrameError } from "./wal/frame.ts";
 
 /** A service manager may signal the whole process group, so one request to stop arrives twice. */
 const SECOND_SIGNAL_AFTER_MS = 500;
 const EXIT_FAILURE = 1;
-const COMPATIBILITY_ADVICE =
-  "this node reports Redis 7.0, so libraries leave out newer commands: in a new installation, give all nodes redis-compatibility 8";
 /** Compose files and manifests for Redis's images have these as the first word. */
 const SERVER_NAMES = /(^|\/)(redis|valkey)-server$/;
 /** How the program is started, as help and hints show it: the launcher says what it is called. */
@@ -288,14 +286,12 @@ async function serve(
     restart: { whyNot: () => whyNoReload(sources), begin: restart, force },
   };
   const workerBytes = Math.max(LOADED_BYTES_MIN, config.memoryBytes);
-  const isNew = kind === "server" && !existsSync(`${config.get("dir")}/${IDENTITY_FILE}`);
   const startWorkers = () =>
     startStorageWorkers(workerBytes, tableFiles, log, config.get("machine-nodes"));
   node =
     kind === "gateway"
       ? await startGateway(config, parts)
       : await startNode(config, { ...parts, executor: await startWorkers() });
-  if (isNew && !config.isSet("redis-compatibility")) log.info({}, COMPATIBILITY_ADVICE);
   secrets.begin(node.server.context.users);
   http?.serve(node.server);
   const ports = { port: node.port, tlsPort: config.get("tls-port") || undefined };

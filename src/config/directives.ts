@@ -220,7 +220,7 @@ const ENCODINGS = {
   }),
   "set-max-listpack-entries": settable("data", integer(ANY_INTEGER), {
     default: "128",
-    help: "Members up to which OBJECT ENCODING calls a set `listpack`. Like the next two, it needs redis-compatibility 7.4.",
+    help: "Members up to which OBJECT ENCODING calls a set `listpack`. Like the next two, it has no effect with redis-compatibility 7.0.",
   }),
   "set-max-listpack-value": settable("data", integer(ANY_INTEGER), {
     default: "64",
@@ -297,7 +297,7 @@ const MEMORY = {
 
 const CLIENTS = {
   "redis-compatibility": settable("clients", choice("7.0", "7.4", "8"), {
-    default: "7.0",
+    default: "8",
     help: "The release of Redis that this node reports, and whose replies it gives where they differ. All commands and options work with each. Give all nodes of a cluster the same.",
   }),
   "locale-collate": settable("clients", localeName(), {

@@ -11,8 +11,6 @@ export class ImportReport {
   /** Keys that are left out because they have expired. */
   expiredKeys = 0;
   libraries = 0;
-  /** IDs by which XADD … IDMP knows a repeated entry, and which are too long for dkv. */
-  droppedProducerIds = 0;
   /** Pending entries of streams that have no consumer. */
   releasedEntries = 0;
   /** The first warnings, and the number of all. */
@@ -33,7 +31,6 @@ export class ImportReport {
       ["libraries of functions", this.libraries],
       ["expired keys left out", this.expiredKeys],
       ["pending entries without a consumer", this.releasedEntries],
-      ["IDs of producers (XADD IDMP) dropped", this.droppedProducerIds],
       ...this.obstacles.tallies
         .filter(({ isSkipped }) => isSkipped)
         .map(({ kind, count }): [string, number] => [`skipped as ${kind}`, count]),

@@ -316,11 +316,9 @@ export class RdbFile {
   *#reported(parts: Iterable<StreamPart>): Generator<StreamPart> {
     const current = this.#current!;
     let released = 0;
-    let producerIds = 0;
     let lengths = "";
     for (const part of parts) {
       if (part.kind === "released") released++;
-      if (part.kind === "producers") producerIds = part.droppedCount;
       if (part.kind === "state" && part.count !== part.statedCount)
         lengths = `has ${part.count} entries, and the file says ${part.statedCount}`;
       yield part;
@@ -329,7 +327,6 @@ export class RdbFile {
     current.isReported = true;
     current.isLengthWrong = lengths !== "";
     this.#report.releasedEntries += released;
-    this.#report.droppedProducerIds += producerIds;
     if (lengths !== "") this.#report.warn(`the stream ${shownKey(current.item.key)} ${lengths}`);
   }
 

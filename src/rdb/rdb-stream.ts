@@ -40,6 +40,9 @@ const NOTE_BYTES = 128;
 const LONG_NAME = new BeyondLimit(
   `ERR names of groups and consumers have at most ${STREAM_NAME_BYTES_MAX} bytes: use a shorter one`,
 );
+const LONG_NAMING = new BeyondLimit(
+  `ERR a producer ID and an idempotent ID have at most ${NAMING_BYTES_MAX} bytes together: use shorter ones`,
+);
 
 interface Delivery {
   readonly deliveredMs: number;
@@ -80,8 +83,8 @@ export type StreamPart =
   | ({ readonly kind: "pending" | "released"; readonly id: Buffer } & Delivery)
   /** A name that XADD … IDMP has remembered. `isNewest`: among those of its producer. */
   | ({ readonly kind: "named"; readonly isNewest: boolean } & NamedEntry)
-  /** Follows the names, and is missing if all is as in a new stream. `droppedCount` names were too long. */
-  | { readonly kind: "producers"; readonly state: ProducerState; readonly droppedCount: number }
+  /** Follows the names, and is missing if all is as in a new stream. */
+  | { readonly kind: "producers"; readonly state: ProducerState }
   /** The reader has passed a deleted entry or an empty node. The caller can pause within any number of them. */
   | { readonly kind: "passed"; readonly bytes: number }
   /** The reader has taken so much memory, or has given it back if the number is negative. */
@@ -193,26 +196,22 @@ class StreamDecoder {
     const namesMax = exact(reader.uint64()) || NO_PRODUCERS.namesMax;
     ensure(seconds <= PRODUCER_SECONDS_MAX && namesMax <= PRODUCER_NAMES_MAX);
     const seen = new Set<string>();
-    let droppedCount = 0;
     for (let left = reader.length(); left > 0; left--)
-      droppedCount += yield* this.#namesOf(yield* this.#newName(seen, Infinity));
+      yield* this.#namesOf(yield* this.#newName(seen, Infinity));
     const [added, duplicates] = [exact(reader.uint64()), exact(reader.uint64())];
     const state = { seconds, namesMax, added, duplicates };
-    if (seen.size > 0 || !Bun.deepEquals(state, NO_PRODUCERS))
-      yield { kind: "producers", state, droppedCount };
+    if (seen.size > 0 || !Bun.deepEquals(state, NO_PRODUCERS)) yield { kind: "producers", state };
   }
 
-  /** Returns the number of names that are too long. */
-  *#namesOf(producer: Buffer): Generator<StreamPart, number> {
+  *#namesOf(producer: Buffer): Generator<StreamPart> {
     const notedBefore = this.#notedBytes;
     const seen = new Set<string>();
     let newest: NamedEntry | undefined;
-    let droppedCount = 0;
     for (let left = this.#reader.length(); left > 0; left--) {
       const name = yield* this.#newName(seen, Infinity);
       let entry = { producer, name, id: this.#id() };
-      if (producer.length + name.length > NAMING_BYTES_MAX) droppedCount++;
-      else if (newest === undefined) newest = entry;
+      if (producer.length + name.length > NAMING_BYTES_MAX) throw LONG_NAMING;
+      if (newest === undefined) newest = entry;
       else {
         if (isAfter(entry, newest)) [entry, newest] = [newest, entry];
         yield { kind: "named", isNewest: false, ...entry };
@@ -220,7 +219,6 @@ class StreamDecoder {
     }
     if (newest !== undefined) yield { kind: "named", isNewest: true, ...newest };
     yield this.#note(notedBefore - this.#notedBytes);
-    return droppedCount;
   }
 
   #note(bytes: number): StreamPart {

@@ -42,10 +42,6 @@ export class AofError extends Error {
   override readonly name = "AofError";
 }
 
-/** Said after an import of a file with a later version than Redis 7.0 writes. */
-export const NEWER_SOURCE_HINT =
-  "the data comes from a later server than Redis 7.0: set redis-compatibility 7.4 or 8, so that programs get the replies that they know";
-
 export const MANIFEST_SUFFIX = ".manifest";
 /** Redis's own manifests have a few lines. */
 const MANIFEST_BYTES_MAX = 1 << 20;

@@ -11,7 +11,6 @@ import { momentText } from "../../src/backup/restore/moment-text.ts";
 import { restoreSet } from "../../src/backup/restore/restore-set.ts";
 import { type RestoredPlace, withRestoredStore } from "../../src/backup/restore/restored-store.ts";
 import { exportRdb } from "../../src/migration/export/rdb-export.ts";
-import { REDIS_74 } from "../../src/rdb/rdb-dialects.ts";
 import { readIdentity } from "../../src/store/directory/identity.ts";
 import { readUsersFile } from "../../src/store/directory/users-file.ts";
 import { FORMAT_MAX, readFrame, SEGMENT_HEADER_BYTES, sealFrame } from "../../src/wal/frame.ts";
@@ -370,8 +369,8 @@ test("an export keeps the keys that have expired since, also if the store has to
     ...{ note: nothing, onRecovering: nothing, onRestoring: nothing },
   });
   const { keyCount } = await exportRdb(sources, {
-    ...{ dialect: REDIS_74, commandSpool: undefined, isFunctionsOnly: false, nowMs: moment.ms },
-    ...{ expiryAdvice: "", write: async () => undefined, onProgress: nothing, note: nothing },
+    ...{ dialect: undefined, commandSpool: undefined, isFunctionsOnly: false, nowMs: moment.ms },
+    ...{ dropped: [], write: async () => undefined, onProgress: nothing, note: nothing },
   });
   expect(keyCount).toBe(moment.contents.keys.length);
 });

@@ -513,7 +513,7 @@ describe.skipIf(!HAS_CHROMIUM)("the key browser", () => {
       await logIn(page, "tagger", "word");
       await see(/^30 shown/);
       await see("that you may not access");
-      await see("no permissions to access one of the keys");
+      await see("No permissions to access a key");
       await look("patterns");
       await page.getByRole("link", { name: "tags:12" }).click();
       await press(page, "Add member");

@@ -279,7 +279,7 @@ describe("an edit", () => {
       changeElement({ database: await userWith(rules, number), key: "h" }, field, { value: "2" });
     expect(await editAs("~* +@read")).toEqual(refusedWith("run the 'hsetex' command"));
     for (const keys of ["~other", "%R~h", "%W~h"])
-      expect(await editAs(`${keys} +@all`)).toEqual(refusedWith("access one of the keys"));
+      expect(await editAs(`${keys} +@all`)).toEqual(refusedWith("No permissions to access a key"));
     expect(await editAs("~* +@all -select +select|2", 1)).toEqual(refusedWith("'select'"));
     for (const command of ["hget", "hsetex"]) {
       await ask("ACL", "LOG", "RESET");

@@ -1,6 +1,6 @@
 /**
- * Replays the golden scripts against dkv (`bun src/main.ts`), byte for byte: those of test/golden/compat with the default of
- * `redis-compatibility`, and those of test/golden/redis-8 and valkey-9 with 7.4.
+ * Replays the golden scripts against dkv (`bun src/main.ts`), byte for byte: those of test/golden/compat with
+ * `redis-compatibility 7.0`, and those of test/golden/redis-8 and valkey-9 with 7.4.
  *
  *     DKV_COMPAT_TARGET=redis   plays those of compat against redis-server (7.0) instead, to check the scripts themselves
  *     DKV_REWRITE_GOLDEN=1      the same, and writes what it answers into the scripts; `!override` replies stay
@@ -12,6 +12,7 @@ import { afterAll, beforeAll, describe, expect } from "bun:test";
 import { DKV } from "../support/dkv-program.ts";
 import { askValue, RawConnection } from "../support/raw-connection.ts";
 import {
+  AS_REDIS_70,
   redisCommand,
   type ServerProcess,
   START_TIMEOUT_MS,
@@ -26,7 +27,9 @@ const target = { port: () => server!.port, isOracle: USES_REDIS };
 
 beforeAll(async () => {
   server = await startServer((port, directory) =>
-    USES_REDIS ? redisCommand(port, directory) : [...DKV, "--port", `${port}`, "--dir", directory],
+    USES_REDIS
+      ? redisCommand(port, directory)
+      : [...DKV, "--port", `${port}`, "--dir", directory, ...AS_REDIS_70],
   );
 }, START_TIMEOUT_MS + 1000);
 afterAll(() => server?.stop());

@@ -2,12 +2,14 @@
  * Replays the scripts of test/golden/compat, with the answers of a server by itself, against a plain cluster of real processes:
  * at the writer, through a replica, and with the next node for each connection. EXCEPTIONS lists all that differs.
  */
+
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { until } from "../support/dkv-cluster.ts";
 import { PlainCluster } from "../support/plain-cluster.ts";
 import { askValue, nextValue, RawConnection } from "../support/raw-connection.ts";
+import { AS_REDIS_70 } from "../support/server-process.ts";
 import { whyNoZookeeper } from "../support/zookeeper.ts";
 import { parseScript, run, type Section } from "./compat-script.ts";
 
@@ -125,7 +127,7 @@ test("every exception names a section, and a request in it", () => {
 describe.skipIf(why !== "")("a plain cluster", () => {
   let cluster: PlainCluster;
   beforeAll(async () => {
-    cluster = await PlainCluster.start();
+    cluster = await PlainCluster.start(AS_REDIS_70);
   }, START_MS_MAX);
   afterAll(() => cluster?.stop());
 

@@ -1,7 +1,9 @@
 /** The model of collections against a server by itself. Then `dkv check` reads the directory. */
+
 import { expect, test } from "bun:test";
 import { check } from "../store/check/check-support.ts";
 import { ManagedDkv } from "../support/managed-dkv.ts";
+import { AS_REDIS_70 } from "../support/server-process.ts";
 import {
   compareCollections,
   compareInScanOrder,
@@ -11,7 +13,13 @@ import {
 import { HAS_REDIS, MODEL_MS_MAX } from "./subject.ts";
 
 async function withServer(action: (port: number) => Promise<void>): Promise<void> {
-  const dkv = await ManagedDkv.start(["--maxmemory", "256mb", "--appendfsync", "no"]);
+  const dkv = await ManagedDkv.start([
+    "--maxmemory",
+    "256mb",
+    "--appendfsync",
+    "no",
+    ...AS_REDIS_70,
+  ]);
   try {
     await action(dkv.port);
     await dkv.terminate();

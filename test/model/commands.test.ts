@@ -2,8 +2,10 @@
  * The model of commands against a server by itself. That runs on segments so small, and reads tables so asynchronously, that
  * the commands meet flushes, merges and waits.
  */
+
 import { test } from "bun:test";
 import { ManagedDkv } from "../support/managed-dkv.ts";
+import { AS_REDIS_70 } from "../support/server-process.ts";
 import { compareCommands } from "./commands-model.ts";
 import { HAS_REDIS, MODEL_MS_MAX } from "./subject.ts";
 
@@ -21,7 +23,7 @@ const TINY_ENGINE = [
 test.skipIf(!HAS_REDIS)(
   `dkv answers random commands as redis-server does${WHY_SKIPPED}`,
   async () => {
-    const dkv = await ManagedDkv.start(TINY_ENGINE);
+    const dkv = await ManagedDkv.start([...TINY_ENGINE, ...AS_REDIS_70]);
     await compareCommands(dkv.port).finally(() => dkv.dispose());
   },
   MODEL_MS_MAX,

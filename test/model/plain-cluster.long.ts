@@ -3,8 +3,10 @@
  *
  * DKV_MODEL_RUNS: as in each model (default 10). With more, collections also change in the order of their scan.
  */
+
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from "bun:test";
 import { PlainCluster } from "../support/plain-cluster.ts";
+import { AS_REDIS_70 } from "../support/server-process.ts";
 import { whyNoZookeeper } from "../support/zookeeper.ts";
 import { compareCollections, compareInScanOrder } from "./collections-model.ts";
 import { compareCommands } from "./commands-model.ts";
@@ -31,7 +33,7 @@ describe.skipIf(why !== "")("a replica of a plain cluster answers as redis-serve
     crash: () => cluster.failOver(),
   };
   beforeAll(async () => {
-    cluster = await PlainCluster.start([...DATABASE_FLAGS, ...STREAM_FLAGS]);
+    cluster = await PlainCluster.start([...DATABASE_FLAGS, ...STREAM_FLAGS, ...AS_REDIS_70]);
   }, START_MS_MAX);
   afterAll(() => cluster?.stop());
   beforeEach(async () => expect(await cluster.replica.ask("FLUSHALL")).toBe("OK"));

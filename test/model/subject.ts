@@ -4,7 +4,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { DkvProcess } from "../support/dkv-process.ts";
 import { runDkv } from "../support/managed-dkv.ts";
-import { redisCommand, startServer } from "../support/server-process.ts";
+import { AS_REDIS_70, redisCommand, startServer } from "../support/server-process.ts";
 
 export const HAS_REDIS = Bun.which("redis-server") !== null;
 /** Long enough for a campaign. */
@@ -39,7 +39,7 @@ export async function withKilledServer(
   action: (subject: Subject) => Promise<void>,
 ): Promise<void> {
   const root = mkdtempSync(`${tmpdir()}/dkv-model-`);
-  const options = { directory: `${root}/data`, arguments: flags };
+  const options = { directory: `${root}/data`, arguments: [...AS_REDIS_70, ...flags] };
   let server = await DkvProcess.start(options);
   try {
     await action({

@@ -1,4 +1,5 @@
 /** Exports and MIGRATE of a server by itself, into each peer. */
+
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { copyFileSync, existsSync, mkdirSync, readFileSync } from "node:fs";
 import { SNAPSHOT_DIRECTORY } from "../../src/store/directory/layout.ts";
@@ -18,8 +19,9 @@ import { DKV } from "../support/dkv-program.ts";
 import { runCommand } from "../support/managed-dkv.ts";
 import { RandomWrites } from "../support/random-writes.ts";
 import { encodeRequest, silentClient } from "../support/raw-connection.ts";
+import { AS_REDIS_70 } from "../support/server-process.ts";
 import { expectEqual } from "../support/verify.ts";
-import { PEERS, type Peer } from "./peers.ts";
+import { isRedis88, PEERS, type Peer } from "./peers.ts";
 
 const TIME_MS = 600_000;
 const MIB = 1024 * 1024;
@@ -82,7 +84,7 @@ describe.each(PEERS.map((peer) => [peer.name, peer] as const))("%s", (_, peer) =
   test(
     `takes each form of export of random data, and there and back is equal (seed ${SEED})`,
     async () => {
-      const original = await scene.dkv("data", ...FAST);
+      const original = await scene.dkv("data", ...FAST, ...(dialect ? [] : AS_REDIS_70));
       await askAll(original.port, SAMPLE_DATA);
       const without = ["XNACK", "FLUSHALL", "FLUSHDB", ...(dialect ? [] : FIELD_COMMANDS)];
       const writes = await RandomWrites.open(original.port, {
@@ -94,15 +96,14 @@ describe.each(PEERS.map((peer) => [peer.name, peer] as const))("%s", (_, peer) =
       await writes.close();
       const names = ["stopped.rdb"];
       if (!peer.isValkey) {
-        await run(original.port, `CONFIG SET redis-compatibility ${dialect ? "7.4" : "7.0"}`);
         expect(await fetchRdb(cli, original.port, scene.path("live.rdb"))).toMatchObject({
           exitCode: 0,
         });
         names.push("live.rdb");
       }
       await original.kill();
-      await exportTo("stopped.rdb", "--for", dialect ?? "redis-7.0");
-      await exportTo("stopped.aof", "--aof");
+      await exportTo("stopped.rdb", "--for", dialect ?? "redis-7.0", "--drop", "producers");
+      await exportTo("stopped.aof", "--aof", "--drop", "producers");
       const source = await scene.dkv("data");
       for (const name of [...names, "stopped.aof"])
         await expectEqual(source.port, (await load(name)).port, "--strict");
@@ -141,14 +142,8 @@ describe.each(PEERS.map((peer) => [peer.name, peer] as const))("%s", (_, peer) =
     TIME_MS,
   );
 
-  test("prints the reason why --rdb fails, and is told why it can be no replica", async () => {
+  test("is told why it can be no replica", async () => {
     const { port } = await scene.dkv("data", ...FAST);
-    await run(port, `HSETEX h PXAT ${LATER} FIELDS 1 f v`);
-    const { exitCode, stderr } = await fetchRdb(cli, port, scene.path("none.rdb"));
-    expect([exitCode, stderr]).toEqual([
-      1,
-      expect.stringMatching(/key "h" .* redis-compatibility 7.4/),
-    ]);
     const log = scene.path("replica.log");
     await scene.redis(
       peer.path,
@@ -164,7 +159,7 @@ describe.each(PEERS.map((peer) => [peer.name, peer] as const))("%s", (_, peer) =
     );
   });
 
-  test("gets released entries under a consumer of their own", async () => {
+  test("gets released entries under a consumer of their own with --drop, and as they are from Redis 8.8 on", async () => {
     const server = await scene.dkv("data", ...FAST);
     await run(
       server.port,
@@ -175,8 +170,16 @@ describe.each(PEERS.map((peer) => [peer.name, peer] as const))("%s", (_, peer) =
         "XNACK s g FATAL IDS 1 3-0",
       ],
     );
+    if (isRedis88(peer)) {
+      const [payload] = await run(server.port, "DUMP s");
+      const redis = await scene.redis(peer.path);
+      expect(await askAll(redis.port, [["RESTORE", "s", "0", `${payload}`]])).toEqual(["OK"]);
+      await fetchRdb(cli, server.port, scene.path("whole.rdb"));
+      for (const { port } of [redis, await load("whole.rdb")])
+        await expectEqual(server.port, port, "--strict");
+    }
     await server.kill();
-    expect(await exportTo("dump.rdb")).toContain("2 pending entries had no consumer");
+    await exportTo("dump.rdb", "--drop", "releases,active-times");
     const [summary] = await run((await load("dump.rdb")).port, "XPENDING s g");
     expect(summary).toEqual([
       3,
@@ -190,7 +193,7 @@ describe.each(PEERS.map((peer) => [peer.name, peer] as const))("%s", (_, peer) =
   });
 
   test("takes every type by MIGRATE, and the expiries of fields if it has such", async () => {
-    const { port } = await scene.dkv("data", ...FAST, "--redis-compatibility", "7.4");
+    const { port } = await scene.dkv("data", ...FAST, ...(dialect ? [] : AS_REDIS_70));
     const target = await scene.redis(peer.path);
     await askAll(port, SAMPLE_DATA);
     const [keys] = (await run(port, "KEYS *")) as [string[]];

@@ -10,6 +10,9 @@ export interface Peer {
   readonly minor: number;
 }
 
+export const isRedis88 = ({ isValkey, major, minor }: Peer) =>
+  !isValkey && major * 100 + minor >= 808;
+
 function peerAt(path: string): Peer {
   const text = Bun.spawnSync([path, "--version"]).stdout.toString();
   const found = /^(Redis|Valkey) server v=((\d+)\.(\d+)\S*)/.exec(text);

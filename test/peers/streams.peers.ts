@@ -17,7 +17,7 @@ import {
 import { compareOperations, exchange, STREAM_FLAGS } from "../model/streams-model.ts";
 import { MODEL_MS_MAX, modelRuns, withKilledServer } from "../model/subject.ts";
 import { askValue, RawConnection, type ReplyValue } from "../support/raw-connection.ts";
-import { PEERS, type Peer, startPeer } from "./peers.ts";
+import { isRedis88, PEERS, type Peer, startPeer } from "./peers.ts";
 
 const RUNS = modelRuns(30);
 const RUNS_PER_REWRITE = 10;
@@ -27,7 +27,6 @@ const AOF_FLAGS = [
   ...["--auto-aof-rewrite-percentage", "0"],
 ];
 
-const isRedis88 = ({ isValkey, major, minor }: Peer) => !isValkey && major * 100 + minor >= 808;
 /** With 8, dkv lowers an ENTRIESREAD that is too high, as Redis 8.8 does. The other peers keep it. */
 const flagsFor = (peer: Peer) => [
   ...STREAM_FLAGS,
@@ -125,8 +124,6 @@ async function followPeer(peer: Peer, peerPort: number, folder: string, port: nu
     replayed = 0;
     await askValue(source, "DEL", "a");
   }
-  const counted = /dropped_idmp_commands:[1-9]/.test(`${await askValue(feed, "INFO", "stats")}`);
-  expect(counted).toBe(false);
 }
 
 for (const peer of PEERS)

@@ -141,5 +141,5 @@ test("SORT takes only patterns of its key's slot among Redis's", async () => {
   const client = await connect("sorter");
   expect(
     await ask(client, `SORT {${HERE}}list BY {${HERE}}*`, `SORT {${HERE}}list BY {${NEXT}}*`),
-  ).toEqual(["*0\r\n", "-ERR BY option of SORT denied in cluster mode.\r\n"]);
+  ).toEqual(["*0\r\n", expect.stringMatching(/^-ERR BY option of SORT denied in Cluster mode/)]);
 });

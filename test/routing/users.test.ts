@@ -15,7 +15,7 @@ import { ask, bulk, KINDS, RoutingFixture } from "./routing-fixture.ts";
 
 const OK = "+OK\r\n";
 const READ = "return(redis.call('get',ARGV[1]))";
-const NO_KEY = /can't access at least one of the keys/;
+const NO_KEY = /No permissions to access a key/;
 
 describe.each([...KINDS])("links: %s", (kind) => {
   let fixture: RoutingFixture;

@@ -4,7 +4,12 @@
  */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { PlainCluster } from "../support/plain-cluster.ts";
-import { redisCommand, type ServerProcess, startServer } from "../support/server-process.ts";
+import {
+  AS_REDIS_70,
+  redisCommand,
+  type ServerProcess,
+  startServer,
+} from "../support/server-process.ts";
 import { TwinServers } from "./twin-session.ts";
 
 const SESSIONS = Number(process.env["DKV_SESSIONS"] ?? 4);
@@ -26,7 +31,7 @@ describe("a plain cluster", () => {
       "--hz",
       "100",
     ];
-    [cluster, redis] = await Promise.all([PlainCluster.start(), startServer(quick)]);
+    [cluster, redis] = await Promise.all([PlainCluster.start(AS_REDIS_70), startServer(quick)]);
   }, TIMEOUT_MS);
   afterAll(() => Promise.all([cluster.stop(), redis.stop()]));
 

@@ -10,6 +10,9 @@ export { START_TIMEOUT_MS };
 /** Flags for dkv and redis-server. By default both listen on all addresses. */
 export const LOOPBACK = ["--bind", "127.0.0.1"];
 
+/** Flags for a dkv whose replies are compared with those of Debian's Redis 7.0. */
+export const AS_REDIS_70 = ["--redis-compatibility", "7.0"];
+
 export interface ServerProcess {
   readonly port: number;
   readonly directory: string;

@@ -26,7 +26,7 @@ import { ExportError } from "../../migration/export/export-error.ts";
 import type { ExportSource } from "../../migration/export/export-source.ts";
 import { KeySelection, type SelectionWish } from "../../migration/export/key-selection.ts";
 import { type ExportSummary, exportRdb } from "../../migration/export/rdb-export.ts";
-import { REDIS_70, REDIS_74, REDIS_86, VALKEY_9 } from "../../rdb/rdb-dialects.ts";
+import { DIALECTS, type RdbFeature } from "../../rdb/rdb-dialects.ts";
 import { LaterFormatError } from "../../store/directory/identity.ts";
 import type { Output } from "../../tools/environment.ts";
 import { ProgressLine } from "../../tools/terminal/progress-line.ts";
@@ -48,15 +48,7 @@ const EXIT_DONE = 0;
 const EXIT_FAILED = 1;
 const EXIT_USAGE = 2;
 const STANDARD_OUTPUT = "-";
-const DIALECTS = {
-  "redis-7.0": REDIS_70,
-  "redis-7.4": REDIS_74,
-  "redis-8.6": REDIS_86,
-  "valkey-9": VALKEY_9,
-};
-const EXPIRY_ADVICE = "Add --for redis-7.4, --for valkey-9 or --aof";
-const SYNC_EXPIRY_ADVICE =
-  "Send CONFIG SET redis-compatibility 7.4, or run dkv export with --for valkey-9 or --aof";
+const DROPPABLE: readonly RdbFeature[] = ["active-times", "producers", "releases"];
 const PARTS_HELP = `
 A part of the data:
   A key has to fit all of --set, --slots and --match. The file then has no libraries of functions. Only the sets of a backup that can have
@@ -78,7 +70,8 @@ export interface ExportEnvironment extends MomentEnvironment {
 }
 
 interface ExportFlags extends MomentFlags, SelectionWish {
-  readonly for: keyof typeof DIALECTS;
+  readonly for: string | undefined;
+  readonly drop: readonly RdbFeature[] | undefined;
   readonly aof: boolean;
   readonly functionsOnly: boolean;
   readonly scratch: string | undefined;
@@ -191,18 +184,18 @@ class ExportRun {
 
   async #writeFile(sources: readonly ExportSource[], nowMs: number): Promise<ExportSummary> {
     const { fileSystem } = this.#environment;
-    const { file, scratch, aof, functionsOnly, forSync, selection } = this.#arguments;
+    const { file, scratch, aof, functionsOnly, drop = [], selection } = this.#arguments;
     const beside = file === undefined ? undefined : path.dirname(file);
     const note = (text: string): void => this.#note(text);
     const output = file === undefined ? undefined : this.#createTemporary(beside);
     let offset = 0;
     const summary = await exportRdb(sources, {
-      dialect: DIALECTS[this.#arguments.for],
+      dialect: DIALECTS.find(({ name }) => name === this.#arguments.for),
+      dropped: drop,
       commandSpool: aof ? this.#createTemporary(scratch ?? beside) : undefined,
       isFunctionsOnly: functionsOnly,
       selection,
       nowMs,
-      expiryAdvice: forSync ? SYNC_EXPIRY_ADVICE : EXPIRY_ADVICE,
       note,
       write: async (bytes) => {
         if (output === undefined) await this.#print(bytes);
@@ -266,6 +259,12 @@ function parseSets(text: string, before: readonly string[] = []): string[] {
   throw new InvalidArgumentError("Give four or more digits that a set's id begins with.");
 }
 
+function parseDropped(text: string, before: readonly RdbFeature[] = []): RdbFeature[] {
+  const features = text.split(",").map((name) => DROPPABLE.find((each) => each === name));
+  if (features.every((feature) => feature !== undefined)) return [...before, ...features];
+  throw new InvalidArgumentError(`Choose among ${DROPPABLE.join(", ")}.`);
+}
+
 function parseSlots(text: string, before: readonly SlotRange[] = []): SlotRange[] {
   const ranges = text
     .trim()
@@ -294,10 +293,13 @@ function describeCommand(command: string): Command {
     .addOption(
       new Option(
         "--for <server>",
-        "the oldest server that loads the file. All load redis-7.0, but it fails at a hash field that expires",
-      )
-        .choices(Object.keys(DIALECTS))
-        .default("redis-7.0"),
+        "the oldest server that loads the file. The export fails at a value that its format cannot hold (default: the oldest that holds all)",
+      ).choices(DIALECTS.map(({ name }) => name)),
+    )
+    .option(
+      "--drop <parts>",
+      `parts of streams that the file may lack, so that an older server loads it: ${DROPPABLE.join(",")}`,
+      parseDropped,
     )
     .addOption(
       new Option(

@@ -2,7 +2,7 @@
 
 import type { CommandContext } from "../../execution/handler.ts";
 import { crc64 } from "../../rdb/crc64.ts";
-import { type RdbDialect, REDIS_70, REDIS_74, REDIS_86 } from "../../rdb/rdb-dialects.ts";
+import { oldestDialect, type RdbDialect } from "../../rdb/rdb-dialects.ts";
 import { RdbType } from "../../rdb/rdb-reader.ts";
 import { footerOf, RdbWriter } from "../../rdb/rdb-writer.ts";
 import type { Job, Outlet, Steps } from "../../store/jobs/job.ts";
@@ -10,21 +10,13 @@ import type { Store } from "../../store/store.ts";
 import { PageContent } from "../../store/types/collections/page.ts";
 import { openSource, type SourceElements } from "../shared/job-sources.ts";
 import { jobSteps, LongReply } from "../shared/long-replies.ts";
-import { type ValueFacts, ValueWriter, type ValueWriterParts } from "./value-writer.ts";
+import { featuresOf, type ValueFacts, ValueWriter, type ValueWriterParts } from "./value-writer.ts";
 
 const STEP_BYTES = 128 * 1024;
 
 /** bytes[from, to), where they lie. */
 export const view = (bytes: Uint8Array, from: number, to: number): Buffer =>
   Buffer.from(bytes.buffer, bytes.byteOffset + from, to - from);
-
-/** The oldest version that has all which `redis-compatibility` shows of the value. */
-export function dialectOf({ server }: CommandContext, facts: ValueFacts): RdbDialect {
-  if (!server.config.isRedis74) return REDIS_70;
-  if (facts.fieldExpiry !== 0) return REDIS_74;
-  if (facts.hasProducers && server.config.isRedis8) return REDIS_86;
-  return facts.output.dialect;
-}
 
 /** The work of reading a collection, in elements. */
 function sizeOf(store: Store, { key, output, count }: ValueFacts): number {
@@ -45,12 +37,12 @@ function* listParts(parts: ValueWriterParts, facts: ValueFacts, body: LongReply)
   return writer.endListPart();
 }
 
-/** Replies the payload of a collection, in the form that Redis has for large ones. */
+/** Replies the payload of a collection, in the form that Redis has for large ones, and in the oldest version that has all of it. */
 export function* dumpElements(context: CommandContext, facts: ValueFacts): Steps {
   const { store, reply } = context;
   const { key, content, count } = facts;
-  const dialect = dialectOf(context, facts);
   function* steps(job: Job) {
+    const dialect = oldestDialect(yield* featuresOf(store, job, facts));
     const body = new LongReply(job, 2);
     body.expectedCount = count;
     const writer = new RdbWriter(undefined, job.parts.account.holderBytesMax);

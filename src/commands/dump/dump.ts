@@ -2,7 +2,6 @@
 import { selectKey } from "../../execution/arguments.ts";
 import type { CommandContext, HandlerResult, Handlers } from "../../execution/handler.ts";
 import { type Crc64, crc64 } from "../../rdb/crc64.ts";
-import { REDIS_70 } from "../../rdb/rdb-dialects.ts";
 import { RdbType } from "../../rdb/rdb-reader.ts";
 import { footerOf, RdbWriter, scoreText, stringHeader } from "../../rdb/rdb-writer.ts";
 import type { Steps } from "../../store/jobs/job.ts";
@@ -12,7 +11,7 @@ import { PageContent } from "../../store/types/collections/page.ts";
 import { SYNC_BYTES_MAX } from "../../store/types/strings/values.ts";
 import { jobSteps, keyAt } from "../shared/long-replies.ts";
 import { findAnyForRead } from "../shared/lookups.ts";
-import { dialectOf, dumpElements, view } from "./collection-payloads.ts";
+import { dumpElements, view } from "./collection-payloads.ts";
 import { factsOf } from "./value-codecs.ts";
 
 interface Shown {
@@ -117,7 +116,7 @@ const dumpCollection = (context: CommandContext): HandlerResult => {
   const encoding = valueTypeOf(store.collectionContent).encoding(store);
   const facts = factsOf(store, keyAt(context, 1));
   if (facts === undefined) reply.nullBulk();
-  else if (encoding === compact?.encoding && dialectOf(context, facts) === REDIS_70)
+  else if (encoding === compact?.encoding && facts.fieldExpiry === 0)
     replyWhole(context, compact.write);
   else return dumpElements(context, facts);
 };

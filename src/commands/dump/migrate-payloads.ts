@@ -3,11 +3,9 @@
 import type { CommandContext } from "../../execution/handler.ts";
 import { type Crc64, crc64 } from "../../rdb/crc64.ts";
 import {
+  oldestDialect,
   type RdbDialect,
-  REDIS_70,
-  REDIS_72,
-  REDIS_74,
-  REDIS_86,
+  type RdbFeature,
   VALKEY_9,
 } from "../../rdb/rdb-dialects.ts";
 import { footerOf, RdbWriter } from "../../rdb/rdb-writer.ts";
@@ -15,9 +13,8 @@ import type { Job, Outlet, Steps } from "../../store/jobs/job.ts";
 import { LONG_ELEMENTS } from "../../store/jobs/jobs.ts";
 import type { Store } from "../../store/store.ts";
 import { jobSteps } from "../shared/long-replies.ts";
-import { dialectOf } from "./collection-payloads.ts";
 import { factsOf } from "./value-codecs.ts";
-import { type ValueFacts, ValueWriter } from "./value-writer.ts";
+import { featuresOf, type ValueFacts, ValueWriter } from "./value-writer.ts";
 
 const PIECE_BYTES = 128 * 1024;
 
@@ -26,18 +23,17 @@ export interface KeyPayload {
   readonly expiry: number;
   /** The argument of RESTORE, as of the current run of the unit. */
   readonly ttl: number;
-  readonly hasFieldExpiries: boolean;
+  readonly features: readonly RdbFeature[];
   /** The payload in each version that has all of the value, in pieces. The target gets the next one if it refuses a version. */
   readonly forms: readonly (readonly Buffer[])[];
   /** Differs if the value does. */
   readonly digest: bigint;
 }
 
-/** The expiries of fields are never left out, whatever `redis-compatibility` says. */
-function dialectsOf(context: CommandContext, facts: ValueFacts): RdbDialect[] {
-  if (facts.fieldExpiry !== 0) return [REDIS_74, VALKEY_9];
-  if (facts.hasProducers) return [REDIS_86, REDIS_72, REDIS_70];
-  return [...new Set([dialectOf(context, facts), REDIS_70])];
+/** Valkey has a version of its own for fields that expire. */
+function dialectsOf(features: readonly RdbFeature[]): RdbDialect[] {
+  const isForValkey = features.includes("field-expiries");
+  return isForValkey ? [oldestDialect(features), VALKEY_9] : [oldestDialect(features)];
 }
 
 function* payloadIn(store: Store, job: Job, facts: ValueFacts, dialect: RdbDialect) {
@@ -75,16 +71,16 @@ export function* payloadsOf(context: CommandContext, keys: readonly Buffer[]): S
         facts = factsOf(store, key);
       };
       if (facts === undefined) continue;
-      const { expiry, fieldExpiry } = facts;
+      const features = yield* featuresOf(store, job, facts);
       const forms: Buffer[][] = [];
-      for (const dialect of dialectsOf(context, facts))
+      for (const dialect of dialectsOf(features))
         forms.push(yield* payloadIn(store, job, facts, dialect));
       let digest = 0n;
       for (const piece of forms[0]!) {
         digest = Bun.hash.xxHash64(piece, digest);
         yield;
       }
-      payloads.push({ key, expiry, hasFieldExpiries: fieldExpiry !== 0, forms, digest });
+      payloads.push({ key, expiry: facts.expiry, features, forms, digest });
     }
     return payloads;
   }

@@ -8,13 +8,12 @@ import { qualifiedKey } from "../../base/slots/database.ts";
 import { shardedCluster } from "../../execution/cluster-context.ts";
 import type { CommandContext, ServerContext } from "../../execution/handler.ts";
 import { type MigrateTarget, targetError } from "../../execution/other-servers.ts";
+import { oldestDialect, RDB_FEATURES, type RdbFeature } from "../../rdb/rdb-dialects.ts";
 import { encodePieces } from "../../resp/request-encoder.ts";
 import { Postponed, type UnitWork } from "../../store/units/interrupt.ts";
 import type { KeyPayload } from "./migrate-payloads.ts";
 
 const UNKNOWN_FORM = /^-ERR (DUMP payload version|Bad data format)/;
-const FIELD_EXPIRIES =
-  ". The key has fields that expire, which needs Redis 7.4, Valkey 9 or dkv 0.4 there";
 export const BEING_SENT = new CommandError(
   "ERR MIGRATE is sending this key from this server: try again when it has ended, unless this server is its target",
 );
@@ -83,6 +82,11 @@ export function isBeingSent(context: CommandContext): boolean {
 function encodeRequest(...words: readonly (string | readonly Buffer[])[]): Buffer[] {
   const pieces = encodePieces<Buffer>(words);
   return pieces.length > JOINED_PIECES_MAX ? pieces : [Buffer.concat(pieces)];
+}
+
+function adviceFor(features: readonly RdbFeature[]): string {
+  const parts = features.map((feature) => RDB_FEATURES[feature]).join(", and ");
+  return `. The key has ${parts}: choose a target that reads the format of ${oldestDialect(features).name}`;
 }
 
 export class Migration {
@@ -222,9 +226,9 @@ export class Migration {
     return again;
   }
 
-  #noteRefusal({ key, hasFieldExpiries }: KeyPayload, line: string): void {
+  #noteRefusal({ key, features }: KeyPayload, line: string): void {
     this.#refused.add(nameOf(key));
-    const advice = hasFieldExpiries && UNKNOWN_FORM.test(line) ? FIELD_EXPIRIES : "";
+    const advice = features.length > 0 && UNKNOWN_FORM.test(line) ? adviceFor(features) : "";
     this.error ??= targetError(line) + advice;
   }
 }

@@ -80,9 +80,8 @@ function apply(stream: Stream, change: Change, time: Store["pipeline"]["time"]):
   else if (part.kind !== "noted" && part.kind !== "passed") applyToGroup(stream, change, time);
 }
 
-/** While a node of the cluster is too old for producers, the stream arrives without them, as it would at that node. */
 function applyToProducers({ producers }: Stream, part: PartOf<"named" | "producers">): void {
-  if (producers.raiseFormat() !== undefined) return;
+  producers.raiseFormat();
   if (part.kind === "named") producers.insert(part, part.isNewest);
   else producers.putState(part.state);
 }

@@ -1,14 +1,14 @@
 /**
  * Writes a stream in Redis's format, as steps of a job: entries, groups and pending entries, some at a time.
  *
- * These types of the format have no pending entry without a consumer. Entries that XNACK has released get one that is named
- * RELEASED_CONSUMER. Their time of delivery is 0, so XCLAIM and XAUTOCLAIM take them at once.
+ * Before Redis 8.8 the format has no pending entry without a consumer. In such a version, entries that XNACK has released get one
+ * that is named RELEASED_CONSUMER. Their time of delivery is 0, so XCLAIM and XAUTOCLAIM take them at once.
  */
 import { NO_PRODUCERS } from "../../base/stream-producers.ts";
-import type { RdbDialect } from "../../rdb/rdb-dialects.ts";
+import type { RdbDialect, RdbFeature } from "../../rdb/rdb-dialects.ts";
 import { RdbType } from "../../rdb/rdb-reader.ts";
 import type { RdbWriter } from "../../rdb/rdb-writer.ts";
-import type { Job, Outlet, Steps } from "../../store/jobs/job.ts";
+import { inUnit, type Job, NO_OUTLET, type Outlet, type Steps } from "../../store/jobs/job.ts";
 import type { Store } from "../../store/store.ts";
 import { NODE_BYTES, NODE_ENTRIES, type StreamEntries } from "../../store/types/streams/entries.ts";
 import {
@@ -23,8 +23,7 @@ import { type Ranks, StreamProducers } from "../../store/types/streams/producers
 import type { Stream } from "../../store/types/streams/stream.ts";
 import { ID_PARTS, NodeWriter } from "./stream-payload.ts";
 
-export const RELEASED_CONSUMER = "dkv-released";
-const TYPE_WITH_ACTIVE_TIMES = 21;
+const RELEASED_CONSUMER = "dkv-released";
 
 export interface StreamWriterParts {
   readonly store: Store;
@@ -59,24 +58,60 @@ function entryBytes(entries: StreamEntries): number {
 const isNodeFull = (count: number, bytes: number): boolean =>
   count >= NODE_ENTRIES || bytes >= NODE_BYTES;
 
+/** Looks at each consumer. A reader of the oldest version takes the time at which a consumer was seen for both of its times. */
+export function* featuresOfStream(store: Store, job: Job, key: Buffer): Steps<RdbFeature[]> {
+  const features = new Set<RdbFeature>();
+  const open = (): Stream => {
+    job.select(key);
+    return store.stream.open();
+  };
+  const groupCount = yield* inUnit(() => {
+    const { root } = open();
+    if (root.producersTop !== 0) features.add("producers");
+    return root.groupCount;
+  });
+  let groupName: Buffer | undefined;
+  const openGroup = (): ConsumerGroup => {
+    const { group } = open();
+    group.find(groupName!, 0, groupName!.length);
+    return group;
+  };
+  for (let index = 0; index < groupCount; index++) {
+    let [unownedCount, consumerCount] = yield* inUnit((): [number, number] => {
+      const { group } = open();
+      groupName = nextName(group, groupName);
+      return [group.pendingCount, group.consumerCount];
+    });
+    let name: Buffer | undefined;
+    const visit = ({ consumer }: ConsumerGroup): void => {
+      name = nextName(consumer, name);
+      unownedCount -= consumer.pendingCount;
+      if (consumer.activeMs !== consumer.seenMs) features.add("active-times");
+    };
+    yield* job.each({ from: 0, to: consumerCount, open: openGroup, visit }, NO_OUTLET);
+    if (unownedCount > 0) features.add("releases");
+  }
+  return [...features];
+}
+
 export class StreamWriter {
   readonly #parts: StreamWriterParts;
   readonly #node = new NodeWriter();
   /** Entries of the current stream so far. */
   entryCount = 0;
-  /** Released entries and consumers of all streams so far. */
-  releasedCount = 0;
-  consumerCount = 0;
-  /** Streams so far whose producers the dialect has no place for. */
-  withoutProducersCount = 0;
 
   constructor(parts: StreamWriterParts) {
     this.#parts = parts;
   }
 
   get type(): number {
-    if (this.#parts.dialect.hasProducers) return RdbType.STREAM_4;
-    return this.#parts.dialect.hasActiveTimes ? TYPE_WITH_ACTIVE_TIMES : RdbType.STREAM_2;
+    if (this.#has("releases")) return RdbType.STREAM_5;
+    if (this.#has("producers")) return RdbType.STREAM_4;
+    return this.#has("active-times") ? RdbType.STREAM_3 : RdbType.STREAM_2;
+  }
+
+  #has(feature: RdbFeature): boolean {
+    return this.#parts.dialect.features.includes(feature);
   }
 
   /** Writes all that follows the type. Reads the `count` entries twice, since the number of nodes comes first. */
@@ -121,12 +156,10 @@ export class StreamWriter {
       writer.uint64(root.entriesAdded);
       writer.uint64(root.groupCount);
       groupCount = root.groupCount;
-      if (root.producersTop !== 0 && !this.#parts.dialect.hasProducers)
-        this.withoutProducersCount++;
     };
     let name: Buffer | undefined;
     for (let index = 0; index < groupCount; index++) name = yield* this.#group(key, name);
-    if (this.#parts.dialect.hasProducers) yield* this.#producers(key);
+    if (this.#has("producers")) yield* this.#producers(key);
     return nodeCount;
   }
 
@@ -201,11 +234,11 @@ export class StreamWriter {
       writer.uint64(exactDeliveries(pending.deliveries));
       if (pending.isReleased) releasedCount++;
     });
-    writer.uint64(consumerCount + Math.min(1, releasedCount));
+    writer.uint64(consumerCount + (releasedCount > 0 && !this.#has("releases") ? 1 : 0));
     let consumer: Buffer | undefined;
     for (let index = 0; index < consumerCount; index++)
       consumer = yield* this.#consumer(open, consumer);
-    if (releasedCount > 0) yield* this.#released(open, releasedCount, pendingCount);
+    yield* this.#released(open, releasedCount, pendingCount);
     if (outlet.isFull) yield* outlet.flush();
     return name;
   }
@@ -221,7 +254,6 @@ export class StreamWriter {
       pendingCount = consumer.pendingCount;
       this.#consumerHead(name, consumer.seenMs, consumer.activeMs, pendingCount);
     };
-    this.consumerCount++;
     yield* this.#eachPending(open, name, pendingCount, ({ id }) => writer.raw(id.bytes));
     if (outlet.isFull) yield* outlet.flush();
     return name;
@@ -232,22 +264,24 @@ export class StreamWriter {
   }
 
   #consumerHead(name: Buffer, seenMs: number, activeMs: number, pendingCount: number): void {
-    const { writer, dialect } = this.#parts;
+    const { writer } = this.#parts;
     writer.text(name);
     this.#time(seenMs);
-    if (dialect.hasActiveTimes) this.#time(activeMs);
+    if (this.#has("active-times")) this.#time(activeMs);
     writer.uint64(pendingCount);
   }
 
   *#released(open: () => ConsumerGroup, releasedCount: number, pendingCount: number): Steps {
-    yield () => {
-      const { consumer } = open();
-      let name = Buffer.from(RELEASED_CONSUMER);
-      for (let number = 2; consumer.find(name, 0, name.length); number++)
-        name = Buffer.from(`${RELEASED_CONSUMER}-${number}`);
-      this.#consumerHead(name, 0, NEVER, releasedCount);
-    };
-    this.releasedCount += releasedCount;
+    if (this.#has("releases")) this.#parts.writer.uint64(releasedCount);
+    if (releasedCount === 0) return;
+    if (!this.#has("releases"))
+      yield () => {
+        const { consumer } = open();
+        let name = Buffer.from(RELEASED_CONSUMER);
+        for (let number = 2; consumer.find(name, 0, name.length); number++)
+          name = Buffer.from(`${RELEASED_CONSUMER}-${number}`);
+        this.#consumerHead(name, 0, NEVER, releasedCount);
+      };
     yield* this.#eachPending(open, undefined, pendingCount, ({ id, isReleased }) => {
       if (isReleased) this.#parts.writer.raw(id.bytes);
     });

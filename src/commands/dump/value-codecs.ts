@@ -13,7 +13,6 @@ import {
 } from "../../base/record/data-types.ts";
 import { SKETCH_KINDS } from "../../base/record/sketch-shape.ts";
 import { ensure } from "../../rdb/byte-reader.ts";
-import { REDIS_70, REDIS_72 } from "../../rdb/rdb-dialects.ts";
 import { RdbType } from "../../rdb/rdb-reader.ts";
 import type { RdbValue } from "../../rdb/rdb-values.ts";
 import { bulkOf, ELEMENT_BYTES } from "../../store/jobs/copy.ts";
@@ -77,7 +76,6 @@ type ValueCodecs = {
 
 function collection(rdbType: number): ValueCodec<CollectionValue> {
   return {
-    dialect: REDIS_70,
     count({ collections, collectionContent }) {
       const elements = openSelected(collections, collectionContent);
       // All fields of a hash may have expired.
@@ -121,7 +119,6 @@ function* buildFilter(
 }
 
 const OF_MODULE: Omit<ValueOutput, "write"> = {
-  dialect: REDIS_70,
   work: ({ found }) => bulkOf(found),
   rdbType: () => RdbType.MODULE,
   doneCount: (values) => values.doneCount,
@@ -129,7 +126,6 @@ const OF_MODULE: Omit<ValueOutput, "write"> = {
 
 const CODECS: ValueCodecs = {
   string: {
-    dialect: REDIS_70,
     count: ({ strings }) => ({ count: strings.length, fieldExpiry: 0 }),
     work: ({ found }) => bulkOf(found),
     rdbType: () => RdbType.STRING,
@@ -141,7 +137,6 @@ const CODECS: ValueCodecs = {
   zset: collection(RdbType.SORTED_SET),
   hash: collection(RdbType.HASH),
   stream: {
-    dialect: REDIS_72,
     count: ({ stream }) => ({ count: stream.open().entries.count, fieldExpiry: 0 }),
     work: ({ stream }) => Math.ceil(stream.open().byteLength / ELEMENT_BYTES),
     rdbType: ({ streams }) => streams.type,
@@ -215,13 +210,11 @@ export function factsOf(store: Store, key: Buffer): ValueFacts | undefined {
   const output = CODECS[type];
   const counts = output.count(store);
   if (counts === undefined) return undefined;
-  const hasProducers = type === "stream" && store.stream.root.producersTop !== 0;
   return {
     key,
     content,
     output,
     count: counts.count,
-    hasProducers,
     expiry,
     fieldExpiry: counts.fieldExpiry,
   };

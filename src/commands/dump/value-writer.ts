@@ -14,7 +14,7 @@ import type { SketchType } from "../../base/record/data-types.ts";
 import { SAMPLE_TIME_MAX } from "../../base/record/series-shape.ts";
 import { SKETCH_KINDS, type SketchKind } from "../../base/record/sketch-shape.ts";
 import { wrapDocument, wrapFilter } from "../../rdb/module-values.ts";
-import type { RdbDialect } from "../../rdb/rdb-dialects.ts";
+import { type RdbDialect, type RdbFeature, VALKEY_9 } from "../../rdb/rdb-dialects.ts";
 import type { RdbWriter } from "../../rdb/rdb-writer.ts";
 import { type SeriesOutline, SeriesWriter } from "../../rdb/series/rdb-series.ts";
 import type { Job, Outlet, Steps } from "../../store/jobs/job.ts";
@@ -26,7 +26,7 @@ import { writeDocument } from "../../store/types/json/whole-text.ts";
 import { Samples } from "../../store/types/series/runs.ts";
 import { openSource, type SourceElements } from "../shared/job-sources.ts";
 import { writeSketch } from "./sketch-codec.ts";
-import { StreamWriter } from "./stream-writer.ts";
+import { featuresOfStream, StreamWriter } from "./stream-writer.ts";
 import { writeVectorSet } from "./vector-set-codec.ts";
 
 const SLICE_BYTES = 256 * 1024;
@@ -37,8 +37,6 @@ type ReadSlice = (from: number, to: number, slice: Buffer) => void;
 
 /** How the values of one type are written. value-codecs.ts has a row for each type. */
 export interface ValueOutput {
-  /** The oldest version that has all which Redis 7.4 shows of such a value, apart from expiries of fields. */
-  readonly dialect: RdbDialect;
   /** Returns the work of reading the found value, in elements. */
   work(store: Store): number;
   rdbType(values: ValueWriter): number;
@@ -57,8 +55,6 @@ export interface ValueFacts {
   readonly expiry: number;
   /** The earliest expiry of a field; 0 if none expires. */
   readonly fieldExpiry: number;
-  /** Whether it is a stream with idempotent producers. */
-  readonly hasProducers?: boolean;
 }
 
 export interface ValueWriterParts {
@@ -70,6 +66,12 @@ export interface ValueWriterParts {
   readonly dialect: RdbDialect;
   /** Called with the shown field if the dialect has no place for its expiry. */
   onFieldExpiry?(key: Buffer, hash: Hash): void;
+}
+
+/** Returns the parts of a value that the format of Redis 7.0 has no place for. */
+export function* featuresOf(store: Store, job: Job, facts: ValueFacts): Steps<RdbFeature[]> {
+  if (facts.content === PageContent.STREAM) return yield* featuresOfStream(store, job, facts.key);
+  return facts.fieldExpiry === 0 ? [] : ["field-expiries"];
 }
 
 export class ValueWriter {
@@ -98,8 +100,10 @@ export class ValueWriter {
     return facts.output.write(this, facts);
   }
 
-  #expiryFormOf({ fieldExpiry }: ValueFacts): RdbDialect["fieldExpiries"] {
-    return fieldExpiry === 0 ? undefined : this.#parts.dialect.fieldExpiries;
+  #expiryFormOf({ fieldExpiry }: ValueFacts): keyof typeof EXPIRING_HASH_TYPES | undefined {
+    const { dialect } = this.#parts;
+    if (fieldExpiry === 0 || !dialect.features.includes("field-expiries")) return undefined;
+    return dialect === VALKEY_9 ? "valkey" : "redis";
   }
 
   *string({ key, count }: ValueFacts): Steps {

@@ -182,6 +182,8 @@ export const enterConsumer = ({ server, request, store }: CommandContext, index:
   const { group } = store.stream;
   const { consumerCount } = group;
   group.enter(request.bytes, request.starts[index]!, request.ends[index]!, store.nowMs);
+  // A consumer of Redis 7.0 has one time, so its payload needs no later version.
+  if (!server.config.isRedis74) group.consumer.activeMs = store.nowMs;
   if (group.consumerCount > consumerCount) server.keyObserver.note("t", "xgroup-createconsumer");
 };
 

@@ -74,7 +74,7 @@ const xadd = (context: CommandContext): void => {
     return;
   }
   const naming = producerAt === 0 ? undefined : namingOf(context, producerAt, idAt);
-  if (producerAt !== 0 && !isGiven && answerDuplicate(context, naming)) return;
+  if (naming !== undefined && !isGiven && answerDuplicate(context, naming)) return;
   chooseId(stream.root.lastId, form, store.pipeline.time.timestampAt(store.nowMs));
   stream.entries.add(id, request, idAt + 1);
   if (trim.apply(context) > 0) context.server.keyObserver.note("t", "xtrim");

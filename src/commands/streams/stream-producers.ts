@@ -1,7 +1,5 @@
 /**
  * Idempotent producers of Redis 8.6: XADD's IDMP and IDMPAUTO, XCFGSET and XIDMPRECORD. A name is written in the unit of its entry.
- *
- * A client is refused if a name is too long, or a node too old. A feed has to continue, so it drops and counts such a name.
  */
 import { countWork } from "../../base/progress.ts";
 import { CommandError } from "../../base/reply-errors.ts";
@@ -55,14 +53,10 @@ function stateOf({ store, server }: CommandContext): ProducerState {
 const liveFrom = ({ store }: CommandContext, state: ProducerState): Buffer =>
   StreamProducers.liveFrom(state, store.pipeline.time.timestampAt(store.nowMs));
 
-/** Returns false if a feed has to drop the change. */
-function admit({ store, server, client }: CommandContext, namingBytes = 0): boolean {
-  const refusal = namingBytes > NAMING_BYTES_MAX ? TOO_LONG : store.stream.producers.raiseFormat();
-  if (refusal === undefined) return true;
-  if (!client.isFeed) throw refusal;
-  // As for a lookup: once, even if the command runs again after a wait.
-  if (client.work.noteLookup()) server.statistics.droppedIdmpCommands++;
-  return false;
+/** Throws if a name is too long, or a node too old. */
+function admit({ store }: CommandContext, namingBytes = 0): void {
+  if (namingBytes > NAMING_BYTES_MAX) throw TOO_LONG;
+  store.stream.producers.raiseFormat();
 }
 
 /** Returns the sum of the hashes of an entry's pairs, so their order does not count. It is stored, and must not change. */
@@ -81,18 +75,15 @@ function nameOfContent(request: Request, first: number): Buffer {
   return sum;
 }
 
-/** Reads XADD's option at `optionAt` for the open stream. Returns undefined if a feed drops it. */
-export function namingOf(
-  context: CommandContext,
-  optionAt: number,
-  idAt: number,
-): Naming | undefined {
+/** Reads XADD's option at `optionAt` for the open stream. */
+export function namingOf(context: CommandContext, optionAt: number, idAt: number): Naming {
   const { request } = context;
   const producer = bytesAt(request, optionAt + 1);
   const name = isWord(request, optionAt, "idmp")
     ? bytesAt(request, optionAt + 2)
     : nameOfContent(request, idAt + 1);
-  return admit(context, producer.length + name.length) ? { producer, name } : undefined;
+  admit(context, producer.length + name.length);
+  return { producer, name };
 }
 
 function findEntry(context: CommandContext, { producer, name }: Naming): Buffer | undefined {
@@ -101,9 +92,9 @@ function findEntry(context: CommandContext, { producer, name }: Naming): Buffer 
 }
 
 /** Returns true if an XADD with `*` repeats an entry, and has got its reply. A source leaves the `*` only in such a command. */
-export function answerDuplicate(context: CommandContext, naming: Naming | undefined): boolean {
+export function answerDuplicate(context: CommandContext, naming: Naming): boolean {
   const { store, client, reply, server } = context;
-  const id = naming && findEntry(context, naming);
+  const id = findEntry(context, naming);
   if (id === undefined) {
     if (client.isFeed) reply.nullBulk();
     return client.isFeed;
@@ -161,7 +152,8 @@ function xcfgset(context: CommandContext): void {
   const state = { ...stateOf(context), ...readSettings(context.request) };
   // A rewritten AOF may state the defaults for every stream. They must not raise the format.
   const before = context.client.isFeed ? stateOf(context) : stream.producers.state;
-  if (!Bun.deepEquals(state, before) && admit(context)) {
+  if (!Bun.deepEquals(state, before)) {
+    admit(context);
     stream.producers.tree.clear();
     stream.producers.putState(state);
     stream.save();
@@ -182,16 +174,13 @@ function xidmprecord(context: CommandContext): void {
   // A rewritten AOF also has the names of deleted entries.
   if (!client.isFeed && !(entries.seek(id) && entries.id.compare(id) === 0))
     throw new CommandError("ERR No such message in stream");
-  if (admit(context, naming.producer.length + naming.name.length)) {
-    const known = findEntry(context, naming);
-    if (known?.equals(id.bytes) !== true) {
-      if (known !== undefined && !client.isFeed)
-        throw new CommandError(
-          "ERR IID already exists for this producer with a different stream ID",
-        );
-      rememberEntry(context, naming, id);
-      stream.save();
-    }
+  admit(context, naming.producer.length + naming.name.length);
+  const known = findEntry(context, naming);
+  if (known?.equals(id.bytes) !== true) {
+    if (known !== undefined && !client.isFeed)
+      throw new CommandError("ERR IID already exists for this producer with a different stream ID");
+    rememberEntry(context, naming, id);
+    stream.save();
   }
   reply.ok();
 }

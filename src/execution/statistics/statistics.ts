@@ -40,8 +40,6 @@ export class Statistics {
   writes = 0;
   keyspaceHits = 0;
   keyspaceMisses = 0;
-  /** Commands of feeds whose producer's ID or setting was not kept (commands/streams/stream-producers.ts). */
-  droppedIdmpCommands = 0;
   expiredKeys = 0;
   errorReplies = 0;
   /** Commands of a plain cluster that a sharded one would refuse (sharding-obstacles.ts). */
@@ -147,7 +145,6 @@ export class Statistics {
     this.outputBufferDisconnections = 0;
     this.keyspaceHits = 0;
     this.keyspaceMisses = 0;
-    this.droppedIdmpCommands = 0;
     this.expiredKeys = 0;
     this.errorReplies = 0;
     this.denied = { auth: 0, command: 0, key: 0, channel: 0 };

@@ -8,6 +8,6 @@ export interface ExportSource {
   readonly setId: string | undefined;
   /** The size of its data, for its share of the progress. */
   readonly bytes: number;
-  /** The caller closes the store before it opens the next one. */
+  /** The caller closes the store before it opens this or another source again. */
   open(): Promise<ReadOnlyStore>;
 }

@@ -7,7 +7,8 @@
  *     ff, CRC-64 of all before (8)
  *     [SELECT, HPEXPIREAT …]                      in an AOF: the expiries of fields
  *
- * All keys are judged by one time, that of the start.
+ * All keys are judged by one time, that of the start. The magic names the version, so without a given one a first pass over the
+ * hashes and streams finds the oldest that holds them.
  */
 
 import type { File } from "../../base/disk/file-system.ts";
@@ -15,9 +16,8 @@ import { CommandError } from "../../base/reply-errors.ts";
 import { DATABASE_COUNT_MAX } from "../../base/slots/database.ts";
 import { SLOT_COUNT } from "../../base/slots/slot.ts";
 import { rangesWhere, rangeText, slotCount } from "../../base/slots/slot-ranges.ts";
-import { RELEASED_CONSUMER } from "../../commands/dump/stream-writer.ts";
 import { factsOf } from "../../commands/dump/value-codecs.ts";
-import { type ValueFacts, ValueWriter } from "../../commands/dump/value-writer.ts";
+import { featuresOf, type ValueFacts, ValueWriter } from "../../commands/dump/value-writer.ts";
 import {
   FunctionLibraries,
   type LibraryVersion,
@@ -25,13 +25,21 @@ import {
 } from "../../execution/scripts/function-libraries.ts";
 import { slotOfPosition } from "../../lsm/keys/order-key.ts";
 import { type Crc64, checksumBytes, crc64 } from "../../rdb/crc64.ts";
-import type { RdbDialect } from "../../rdb/rdb-dialects.ts";
+import {
+  DIALECTS,
+  holdsAll,
+  oldestDialect,
+  RDB_FEATURES,
+  type RdbDialect,
+  type RdbFeature,
+  REDIS_70,
+} from "../../rdb/rdb-dialects.ts";
 import { RdbWriter } from "../../rdb/rdb-writer.ts";
 import { quoteBytes } from "../../resp/reply-text.ts";
 import { commandsOf, type IndexCatalog, newestEntries } from "../../search/index/catalog.ts";
 import { indexesOf } from "../../search/index/indexes.ts";
-import type { JobStep, Outlet, Steps } from "../../store/jobs/job.ts";
-import type { ScanPage } from "../../store/keyspace/scan.ts";
+import { inUnit, type JobStep, type Outlet, type Steps } from "../../store/jobs/job.ts";
+import type { ScannedKey } from "../../store/keyspace/scanned-key.ts";
 import type { ReadOnlyStore } from "../../store/open-read-only.ts";
 import type { Store } from "../../store/store.ts";
 import { PageContent } from "../../store/types/collections/page.ts";
@@ -55,7 +63,10 @@ const DEFAULT_DATABASES = 16;
 const EXPECTED_SLOTS_MIN = 20;
 
 export interface ExportOptions {
-  readonly dialect: RdbDialect;
+  /** Undefined: the oldest that holds all data. */
+  readonly dialect: RdbDialect | undefined;
+  /** The file may lack these parts of values. */
+  readonly dropped: readonly RdbFeature[];
   /** If given, the output is an AOF. Its commands wait in this empty file until the RDB has ended. */
   readonly commandSpool: File | undefined;
   /** Whether keys are left out. */
@@ -63,8 +74,6 @@ export interface ExportOptions {
   /** If given, libraries are left out, too: an import would put older ones in the place of a whole cluster's. */
   readonly selection?: KeySelection | undefined;
   readonly nowMs: number;
-  /** What to do about a field that expires, as a sentence. */
-  readonly expiryAdvice: string;
   /** Borrows the bytes until it resolves. */
   write(bytes: Buffer): Promise<void>;
   /** Called often, with the share of the work that is done. May throw. */
@@ -72,6 +81,9 @@ export interface ExportOptions {
   /** Called with each thing that the file does not have as dkv has it. */
   note(text: string): void;
 }
+
+/** Turns the share of one source into that of all work. */
+type Scale = (share: number) => number;
 
 export interface ExportSummary {
   readonly keyCount: number;
@@ -87,6 +99,25 @@ export function exportRdb(
   return new RdbExport(options).run(sources);
 }
 
+interface SourcePage {
+  readonly source: ExportSource;
+  readonly database: number;
+  readonly keys: readonly ScannedKey[];
+}
+
+const mayHaveFeatures = (content: number): boolean =>
+  content === PageContent.HASH || content === PageContent.STREAM;
+
+function checkFeatures(dialect: RdbDialect, features: readonly RdbFeature[], key: string): void {
+  const lacking = features.find((feature) => !dialect.features.includes(feature));
+  if (lacking === undefined) return;
+  const names = DIALECTS.filter((each) => holdsAll(each, features)).map(({ name }) => name);
+  const other = lacking === "field-expiries" ? "use --aof in its place" : `add --drop ${lacking}`;
+  throw new ExportError(
+    `${key} has ${RDB_FEATURES[lacking]}, and the format of ${dialect.name} has no place for that. Give --for one of ${names.join(", ")}, or ${other}`,
+  );
+}
+
 class RdbExport {
   readonly #options: ExportOptions;
   readonly #writer = new RdbWriter(undefined, Number.POSITIVE_INFINITY);
@@ -96,9 +127,7 @@ class RdbExport {
   #bytes = 0;
   #keyCount = 0;
   #unselectedCount = 0;
-  #releasedCount = 0;
-  #consumerCount = 0;
-  #withoutProducersCount = 0;
+  #dialect = REDIS_70;
   #hasVectorSets = false;
   #hasDocuments = false;
   #hasFilters = false;
@@ -129,15 +158,15 @@ class RdbExport {
   async run(sources: readonly ExportSource[]): Promise<ExportSummary> {
     const { dialect, nowMs, selection } = this.#options;
     const writer = this.#writer;
-    writer.raw(Buffer.from(dialect.magic));
+    this.#dialect = dialect ?? (await this.#findDialect(sources));
+    writer.raw(Buffer.from(this.#dialect.magic));
     writer.byte(Opcode.AUX);
     for (const text of ["ctime", `${Math.floor(nowMs / 1000)}`]) writer.text(Buffer.from(text));
     const totalBytes = sources.reduce((sum, { bytes }) => sum + bytes + 1, 0);
     let doneBytes = 0;
     for (const source of sources) {
-      const opened = await source.open();
       const shareOfAll = (share: number) => (doneBytes + share * source.bytes) / totalBytes;
-      await this.#runSteps(opened, source, shareOfAll).finally(() => opened.close());
+      await this.#read(source, (store) => this.#storeSteps(store, source), shareOfAll);
       doneBytes += source.bytes + 1;
     }
     const codes = selection === undefined ? this.#libraries.flatMap(({ code }) => code ?? []) : [];
@@ -166,11 +195,26 @@ class RdbExport {
     return this.#write(piece);
   }
 
+  async #findDialect(sources: readonly ExportSource[]): Promise<RdbDialect> {
+    const needed = new Set<RdbFeature>();
+    for (const source of this.#options.isFunctionsOnly ? [] : sources)
+      await this.#read(
+        source,
+        (store) => this.#surveySteps(store, needed),
+        () => 0,
+      );
+    return oldestDialect([...needed]);
+  }
+
+  async #read(source: ExportSource, stepsOf: (store: Store) => Steps, scale: Scale) {
+    const opened = await source.open();
+    await this.#runSteps(opened, stepsOf(opened.store), scale).finally(() => opened.close());
+  }
+
   /** Runs the steps of one store, many in a unit. A step that is interrupted runs again. */
-  async #runSteps(opened: ReadOnlyStore, source: ExportSource, scale: (share: number) => number) {
+  async #runSteps(opened: ReadOnlyStore, steps: Steps, scale: Scale) {
     const { store } = opened;
     if (store.feeds.sources.isLoading) throw new ExportError(PARTIAL_COPY);
-    const steps = this.#storeSteps(store, source);
     const nowMs = Math.max(this.#options.nowMs, store.log.clockMs);
     const countKeys = () => this.#keyCount + this.#unselectedCount;
     const [keysBefore, keysInStore] = [countKeys(), store.keyspace.approximateSize];
@@ -221,33 +265,83 @@ class RdbExport {
     this.#options.note(`${name} is still fed by ${names}: the file has only what has arrived`);
   }
 
-  *#databaseSteps(store: Store, source: ExportSource, database: number): Steps {
-    const { slotHash } = store.archive.facts;
-    let values: ValueWriter | undefined;
-    let page: ScanPage = { next: 0, keys: [] };
+  *#eachPage(store: Store, database: number, visit: (keys: readonly ScannedKey[]) => Steps): Steps {
+    let cursor = 0;
     do {
-      yield () => {
+      const { keys, next } = yield* inUnit(() => {
         store.database = database;
-        page = store.keyspace.scan(page.next, PAGE_KEYS);
-      };
-      for (const { key, position } of page.keys) {
-        if (database === 0) this.#claimSlot(slotOfPosition(position), source);
-        if (this.#options.selection?.hasKey(key, slotHash) === false) {
-          this.#unselectedCount++;
-          continue;
-        }
-        let facts: ValueFacts | undefined;
-        yield () => {
-          store.database = database;
-          facts = this.#factsOf(store, key, database);
-          values ??= this.#beginDatabase(store, database);
-        };
-        if (facts !== undefined) yield* this.#keySteps(values!, facts);
+        return store.keyspace.scan(cursor, PAGE_KEYS);
+      });
+      yield* visit(keys);
+      cursor = next;
+    } while (cursor !== 0);
+  }
+
+  #isSelected(store: Store, key: Buffer): boolean {
+    return this.#options.selection?.hasKey(key, store.archive.facts.slotHash) !== false;
+  }
+
+  *#surveySteps(store: Store, needed: Set<RdbFeature>): Steps {
+    for (let database = 0; database < DATABASE_COUNT_MAX; database++)
+      yield* this.#eachPage(store, database, (keys) => this.#survey(store, database, keys, needed));
+  }
+
+  *#survey(
+    store: Store,
+    database: number,
+    keys: readonly ScannedKey[],
+    needed: Set<RdbFeature>,
+  ): Steps {
+    for (const scanned of keys) {
+      if (!mayHaveFeatures(scanned.content) || !this.#isSelected(store, scanned.key)) continue;
+      const facts = yield* inUnit(() => this.#factsOf(store, scanned.key, database));
+      for (const feature of facts ? yield* this.#needsOf(store, facts) : []) needed.add(feature);
+    }
+  }
+
+  /** Returns the features that the version of the file must have for this value. */
+  *#needsOf(store: Store, facts: ValueFacts): Steps<RdbFeature[]> {
+    const features = yield* featuresOf(store, store.jobs.detached(), facts);
+    return features.filter((feature) =>
+      feature === "field-expiries"
+        ? this.#commands === undefined
+        : !this.#options.dropped.includes(feature),
+    );
+  }
+
+  *#databaseSteps(store: Store, source: ExportSource, database: number): Steps {
+    let values: ValueWriter | undefined;
+    const begin = (): ValueWriter => (values ??= this.#beginDatabase(store, database));
+    yield* this.#eachPage(store, database, (keys) =>
+      this.#pageSteps(store, { source, database, keys }, begin),
+    );
+  }
+
+  *#pageSteps(
+    store: Store,
+    { source, database, keys }: SourcePage,
+    begin: () => ValueWriter,
+  ): Steps {
+    for (const { key, position } of keys) {
+      if (database === 0) this.#claimSlot(slotOfPosition(position), source);
+      if (!this.#isSelected(store, key)) {
+        this.#unselectedCount++;
+        continue;
       }
-    } while (page.next !== 0);
-    this.#releasedCount += values?.streams.releasedCount ?? 0;
-    this.#consumerCount += values?.streams.consumerCount ?? 0;
-    this.#withoutProducersCount += values?.streams.withoutProducersCount ?? 0;
+      let facts: ValueFacts | undefined;
+      yield () => {
+        facts = this.#factsOf(store, key, database);
+        begin();
+      };
+      if (facts === undefined) continue;
+      if (this.#options.dialect !== undefined && mayHaveFeatures(facts.content))
+        checkFeatures(
+          this.#dialect,
+          yield* this.#needsOf(store, facts),
+          describeKey(key, database),
+        );
+      yield* this.#keySteps(begin(), facts);
+    }
   }
 
   /** REQUIRES: the database is selected. */
@@ -261,7 +355,7 @@ class RdbExport {
       writer,
       job: store.jobs.detached(),
       outlet: this.#outlet,
-      dialect: this.#options.dialect,
+      dialect: this.#dialect,
       onFieldExpiry: (key, { bytes, from, to, expiry }) =>
         this.#commands!.add(
           database,
@@ -283,8 +377,8 @@ class RdbExport {
   }
 
   #factsOf(store: Store, key: Buffer, database: number): ValueFacts | undefined {
-    const { dialect, expiryAdvice } = this.#options;
     let facts: ValueFacts | undefined;
+    store.database = database;
     try {
       facts = factsOf(store, key);
     } catch (error) {
@@ -300,11 +394,6 @@ class RdbExport {
     this.#hasDocuments ||= facts?.content === PageContent.JSON;
     this.#hasFilters ||= hasSparseParts(facts?.content ?? 0);
     this.#hasSeries ||= facts?.content === PageContent.SERIES;
-    const keepsExpiries = dialect.fieldExpiries !== undefined || this.#commands !== undefined;
-    if (facts !== undefined && facts.fieldExpiry !== 0 && !keepsExpiries)
-      throw new ExportError(
-        `${describeKey(key, database)} has fields that expire, and the format of Redis 7.0 has no place for that. ${expiryAdvice}`,
-      );
     return facts && { ...facts, expiry: store.pipeline.time.exported(facts.expiry) };
   }
 
@@ -333,19 +422,7 @@ class RdbExport {
   }
 
   #noteChanges(): void {
-    const { dialect, note } = this.#options;
-    if (this.#releasedCount > 0)
-      note(
-        `${this.#releasedCount} pending entries had no consumer, and now belong to '${RELEASED_CONSUMER}': XAUTOCLAIM takes them`,
-      );
-    if (this.#withoutProducersCount > 0)
-      note(
-        `${this.#withoutProducersCount} streams lose the IDs and settings of XADD IDMP: --for redis-8.6 keeps them`,
-      );
-    if (this.#consumerCount > 0 && !dialect.hasActiveTimes)
-      note(
-        `${this.#consumerCount} consumers of streams lose the time at which they last got an entry: the format of Redis 7.0 has no place for it`,
-      );
+    const { note } = this.#options;
     if (this.#hasVectorSets)
       note("the file has vector sets: the server that loads it has to be Redis 8 or later");
     if (this.#hasDocuments)

@@ -144,9 +144,7 @@ class SnapshotExport {
 
   async run(snapshot: string, isFunctionsOnly: boolean): Promise<void> {
     await this.#takeSnapshot(snapshot);
-    const release = this.#server.config.get("redis-compatibility");
-    const dialect = `redis-${release === "8" ? "8.6" : release}`;
-    const flags = ["--for-sync", "--quiet", "--for", dialect, "--scratch", snapshot];
+    const flags = ["--for-sync", "--quiet", "--scratch", snapshot];
     if (isFunctionsOnly) flags.push("--functions-only");
     const child = startChild(["export", ...flags, "--", snapshot, "-"]);
     this.#child = child;

@@ -8,7 +8,7 @@ import { whenDurable } from "../../commands/admin/server-wait.ts";
 import { Loading } from "../../execution/loading.ts";
 import { ImportReport } from "../../rdb/import-report.ts";
 import { ObstacleError, Obstacles } from "../../rdb/obstacles.ts";
-import { RdbError, RdbFile, releaseOf } from "../../rdb/rdb-file.ts";
+import { RdbError, releaseOf } from "../../rdb/rdb-file.ts";
 import { AofError, type RedisFiles, type SourceFile } from "../../rdb/redis-files.ts";
 import type { Server } from "../../server/server.ts";
 import { DATA_FULL } from "../../store/upkeep/eviction.ts";
@@ -65,7 +65,6 @@ class FilesLoad {
   readonly #filter: CommandFilter;
   readonly #window: BatchWindow;
   #feed: Feed | undefined = undefined;
-  #rdbVersion = 0;
 
   constructor(server: Server, sources: readonly SourceFile[], log: Logger) {
     const { config, clock } = server.context;
@@ -112,7 +111,7 @@ class FilesLoad {
       log.stop();
       this.#feed?.close();
     }
-    log.finish(this.#rdbVersion);
+    log.finish();
   }
 
   async #openFeed(): Promise<void> {
@@ -131,7 +130,6 @@ class FilesLoad {
   async #readRdb({ file, bytes }: SourceFile, before: number, keepsExpired: boolean) {
     const report = this.#report;
     await this.#window.drain().catch(failFeed);
-    this.#rdbVersion = new RdbFile(file, report, { end: bytes }).version;
     const { end } = await loadRdb({
       server: this.#server.context,
       file,

@@ -9,8 +9,6 @@ import type { Loading } from "../../execution/loading.ts";
 import { COMMANDS } from "../../execution/table/command-table.ts";
 import type { ImportReport } from "../../rdb/import-report.ts";
 import type { Obstacles } from "../../rdb/obstacles.ts";
-import { RDB_VERSION } from "../../rdb/rdb-reader.ts";
-import { NEWER_SOURCE_HINT } from "../../rdb/redis-files.ts";
 import type { Server } from "../../server/server.ts";
 import type { ByteConnection } from "../psync/byte-connection.ts";
 import { CommandFilter } from "../psync/command-filter.ts";
@@ -72,18 +70,15 @@ export class LoadLog {
     this.#timer.cancel();
   }
 
-  /** Logs the outcome of a load that has succeeded. `rdbVersion` is 0 if there was no RDB. */
-  finish(rdbVersion: number): void {
+  /** Logs the outcome of a load that has succeeded. */
+  finish(): void {
     const { context, log, report } = this.#parts;
-    const { obstacles, warnings, expiredKeys, droppedProducerIds } = report;
+    const { obstacles, warnings, expiredKeys } = report;
     for (const warning of warnings) log.warn({}, warning);
     for (const { kind, count, examples } of obstacles.tallies)
       log.warn({ kind, count, examples }, "left out, because of import-skip");
     if (obstacles.skippedKeys !== undefined)
       log.warn({}, `keys left out by import-skip: ${obstacles.skippedKeys}`);
-    if (droppedProducerIds > 0)
-      log.warn({ count: droppedProducerIds }, "left out IDs of XADD IDMP that are too long");
-    if (rdbVersion > RDB_VERSION && !context.config.isRedis74) log.warn({}, NEWER_SOURCE_HINT);
     const ms = Math.round(context.clock.monotonicMs() - this.#startMs);
     log.info({ ...this.#counts(), expiredKeys, ms }, "imported");
   }

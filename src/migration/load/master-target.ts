@@ -15,7 +15,7 @@ import type { ServerContext } from "../../execution/handler.ts";
 import { Loading } from "../../execution/loading.ts";
 import { ImportReport } from "../../rdb/import-report.ts";
 import { Obstacles } from "../../rdb/obstacles.ts";
-import { RdbFile, releaseOf } from "../../rdb/rdb-file.ts";
+import { releaseOf } from "../../rdb/rdb-file.ts";
 import { encodeWords } from "../../resp/request-encoder.ts";
 import type { Server } from "../../server/server.ts";
 import type { Store } from "../../store/store.ts";
@@ -171,7 +171,7 @@ export class MasterTarget implements FollowTarget {
     try {
       const onProgress = (progress: { bytes: number }) => loading.advanceTo(progress.bytes);
       await loadRdb({ server: context, file, report, keepsExpired: true, signal, onProgress });
-      log.finish(new RdbFile(file, report).version);
+      log.finish();
     } finally {
       log.stop();
       context.loading = undefined;

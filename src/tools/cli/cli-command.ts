@@ -100,7 +100,7 @@ export async function runCli(
   environment: ToolEnvironment,
 ): Promise<number> {
   if (flags.version === true) {
-    const redis = redisVersion({ isRedis74: false });
+    const redis = redisVersion({ isRedis74: true, isRedis8: true });
     environment.stdout.write(`redis-cli ${redis} (dkv ${packageJson.version})\n`);
     return EXIT_OK;
   }

@@ -22,9 +22,7 @@ import {
   UnheldValue,
 } from "../../rdb/obstacles.ts";
 import { RdbFile, type RdbKey } from "../../rdb/rdb-file.ts";
-import { RDB_VERSION } from "../../rdb/rdb-reader.ts";
 import type { RdbValue } from "../../rdb/rdb-values.ts";
-import { NEWER_SOURCE_HINT } from "../../rdb/redis-files.ts";
 import type { RdbIndex } from "../../rdb/search-indexes.ts";
 import type { SeriesPart } from "../../rdb/series/rdb-series.ts";
 import type { Words } from "../../resp/request-encoder.ts";
@@ -134,7 +132,7 @@ export class RdbCopy {
       rdb.recycle();
       if (pass.isDue()) await pass.turn(rdb.offset);
     }
-    this.#addNotes(report, rdb.version);
+    this.#addNotes(report);
     return rdb.offset;
   }
 
@@ -291,7 +289,7 @@ export class RdbCopy {
       );
   }
 
-  #addNotes(report: ImportReport, version: number): void {
+  #addNotes(report: ImportReport): void {
     const { notes } = this.#request.counts;
     // The summary counts the keys itself.
     for (const line of report.lines()) if (!line.startsWith("keys:")) notes.add(line);
@@ -299,8 +297,6 @@ export class RdbCopy {
       notes.add(
         "The count includes the keys and libraries that the target had already, and has kept.",
       );
-    if (version > RDB_VERSION && this.#plan.facts.isRedis70)
-      notes.add(`note: ${NEWER_SOURCE_HINT}`);
   }
 
   /** Returns false if the value is too large for one command. */

@@ -31,8 +31,6 @@ export interface TargetFacts {
   readonly commands: ReadonlySet<string>;
   /** The names of the libraries that the import must not replace. */
   readonly keptLibraries: ReadonlySet<string>;
-  /** Whether `redis-compatibility` is 7.0. */
-  readonly isRedis70: boolean;
 }
 
 const ANSWER_MS = 30_000;
@@ -69,7 +67,6 @@ export async function askTarget(request: ImportRequest): Promise<TargetFacts> {
     lacksNan: infos.some((fields) => formatOfVersion(fields.get("dkv_version") ?? "") < NAN_FORMAT),
     commands: new Set(commands.map(String)),
     keptLibraries: new Set(libraries.map((each) => String(mapOf(each).get("library_name")))),
-    isRedis70: infos[0]!.get("redis_version")!.startsWith("7.0."),
   };
 }
 

@@ -51,6 +51,7 @@ describe.skipIf(!HAS_REDIS)("as redis-server", () => {
   let single: StaticCluster;
   beforeAll(async () => {
     single = await StaticCluster.start({ sets: [1] });
+    single.writer(0).config.set([["redis-compatibility", "7.0"]]);
   });
   afterAll(() => single.stop());
 

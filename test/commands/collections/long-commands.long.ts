@@ -23,7 +23,12 @@ import { SortedSet } from "../../../src/store/types/collections/sorted-set.ts";
 import { memoryStoreOptions } from "../../store/memory-store.ts";
 import { freePort } from "../../support/dkv-process.ts";
 import { askValue, encodeRequest, nextValue, RawConnection } from "../../support/raw-connection.ts";
-import { redisCommand, type ServerProcess, startServer } from "../../support/server-process.ts";
+import {
+  AS_REDIS_70,
+  redisCommand,
+  type ServerProcess,
+  startServer,
+} from "../../support/server-process.ts";
 import { openStore, partsOf } from "../../support/store-parts.ts";
 
 const COUNT = 12_000;
@@ -117,7 +122,10 @@ describe.skipIf(Bun.which("redis-server") === null)("commands on many elements",
     server = new Server({
       ...options,
       store,
-      config: Config.load({ argv: ["--bind", "127.0.0.1", "--port", `${port}`], environment: {} }),
+      config: Config.load({
+        argv: ["--bind", "127.0.0.1", "--port", `${port}`, ...AS_REDIS_70],
+        environment: {},
+      }),
       logger: createLogger({ level: "nothing", file: "" }),
       host: new SystemHost(),
       processMemory: new SystemProcessMemory(),

@@ -9,7 +9,12 @@ import {
   RawConnection,
   type ReplyValue,
 } from "../../support/raw-connection.ts";
-import { redisCommand, type ServerProcess, startServer } from "../../support/server-process.ts";
+import {
+  AS_REDIS_70,
+  redisCommand,
+  type ServerProcess,
+  startServer,
+} from "../../support/server-process.ts";
 import { length, payload, string, ziplist, zipmap } from "./old-encodings.ts";
 
 const HAS_REDIS = Bun.which("redis-server") !== null;
@@ -23,7 +28,7 @@ let redis: RawConnection;
 beforeAll(async () => {
   if (!HAS_REDIS) return;
   servers = await Promise.all([
-    startServer((port, dir) => [...DKV, "--port", `${port}`, "--dir", dir]),
+    startServer((port, dir) => [...DKV, "--port", `${port}`, "--dir", dir, ...AS_REDIS_70]),
     startServer(redisCommand),
   ]);
   dkv = await RawConnection.open(servers[0]!.port);

@@ -11,6 +11,7 @@ import { HAS_REDIS } from "../../model/subject.ts";
 import { askAll } from "../../support/dkv-cluster.ts";
 import { freePort } from "../../support/dkv-process.ts";
 import { askValue, nextValue, RawConnection } from "../../support/raw-connection.ts";
+import { AS_REDIS_70 } from "../../support/server-process.ts";
 import { MemoryLinks, StaticCluster } from "../../support/static-cluster.ts";
 
 describe.skipIf(!HAS_REDIS)("MIGRATE", () => {
@@ -20,7 +21,7 @@ describe.skipIf(!HAS_REDIS)("MIGRATE", () => {
   const to = (port: number, rest: string) => `MIGRATE 127.0.0.1 ${port} ${rest}`;
 
   beforeAll(async () => {
-    dkv = (await scene.dkv("data", "--appendfsync", "no")).port;
+    dkv = (await scene.dkv("data", "--appendfsync", "no", ...AS_REDIS_70)).port;
     redis = (await scene.redis("redis-server")).port;
     target = (await scene.redis("redis-server")).port;
     gate = new Gate(target);

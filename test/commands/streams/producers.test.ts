@@ -19,7 +19,7 @@ const FAR = "9000000000000";
 
 let cluster: PlainCluster;
 beforeAll(async () => {
-  cluster = await PlainCluster.start(["--redis-compatibility", "8"]);
+  cluster = await PlainCluster.start();
 }, 120_000);
 afterAll(() => cluster?.stop());
 
@@ -105,7 +105,7 @@ test("IDMPAUTO tells long values apart, and a long name is refused", async () =>
   ]);
 });
 
-test("while a node is older, clients get no producers and no new values of directives, and a feed continues", async () => {
+test("while a node is older, producers and new values of directives are refused, also from a feed or a payload", async () => {
   const mixed = await StaticCluster.start({ sets: [2], links: new MemoryLinks(), mode: "plain" });
   try {
     const { port, store } = mixed.writer(0);
@@ -118,12 +118,14 @@ test("while a node is older, clients get no producers and no new values of direc
     mixed.oldVersion = "0.13.0";
     mixed.oldNodes.add(mixed.nodesOf(0)[1]!.id);
     mixed.tellAll();
-    const fed = await run(["FEED OPEN f", "XADD s IDMP p i 1-0 f v", "FEED CLOSE f", "INFO stats"]);
-    expect(`${fed}`).toMatch(/,1-0,.*dropped_idmp_commands:1\r/s);
+    const fed = await run(["FEED OPEN f", "XADD s IDMP p i 1-0 f v", "FEED CLOSE f"]);
+    expect(fed[1]).toContain("dkv 0.13.0");
+    await run(["XADD s 1-0 f v"]);
     expect(await run(lines)).toEqual(lines.map(() => expect.stringMatching(/dkv 0\.1[34]\.0/)));
     const [, payload] = await ask("XADD named IDMP p i * f v", "DUMP named");
-    expect(await askAll(port, [["RESTORE", "named", "0", `${payload}`]])).toEqual(["OK"]);
-    expect(`${await run(["XINFO STREAM named"])}`).not.toContain("idmp");
+    expect(await askAll(port, [["RESTORE", "named", "0", `${payload}`]])).toEqual([
+      expect.stringContaining("dkv 0.13.0"),
+    ]);
     expect(store.log.format).toBeLessThan(REDIS8_FORMAT);
     mixed.oldNodes.clear();
     mixed.tellAll();
@@ -134,10 +136,10 @@ test("while a node is older, clients get no producers and no new values of direc
   }
 }, 120_000);
 
-test("an export for Redis 8.6 brings the names to a new directory, which gets advice only with the default", async () => {
+test("an export brings the names to a new directory, or fails", async () => {
   const root = mkdtempSync(`${tmpdir()}/dkv-producers-`);
-  const addAt = async (name: string, ...flags: string[]) => {
-    const server = await DkvProcess.start({ directory: `${root}/${name}`, arguments: flags });
+  const addAt = async (name: string) => {
+    const server = await DkvProcess.start({ directory: `${root}/${name}`, arguments: [] });
     try {
       await until(
         "it has loaded",
@@ -145,21 +147,20 @@ test("an export for Redis 8.6 brings the names to a new directory, which gets ad
       );
       const lines = [`XADD s ${FAR}-0 f v`, "XADD s IDMP p i * f v"];
       const [first, id] = await askAll(server.port, lines.map(wordsOf));
-      const isAdvised = server.output.includes("redis-compatibility 8");
-      return { isNew: first === `${FAR}-0`, id, isAdvised };
+      return { isNew: first === `${FAR}-0`, id };
     } finally {
       await server.kill();
     }
   };
   try {
     const id = `${FAR}-1`;
-    expect(await addAt("a")).toEqual({ isNew: true, id, isAdvised: true });
+    expect(await addAt("a")).toEqual({ isNew: true, id });
     mkdirSync(`${root}/b`);
     const words = ["export", `${root}/a`, `${root}/b/dump.rdb`];
-    expect((await runDkv(words)).stderr).toContain("--for redis-8.6 keeps them");
-    expect((await runDkv([...words, "--for", "redis-8.6"])).exitCode).toBe(0);
-    const loaded = await addAt("b", "--redis-compatibility", "8");
-    expect(loaded).toEqual({ isNew: false, id, isAdvised: false });
+    expect((await runDkv([...words, "--for", "redis-7.4"])).stderr).toContain("--drop producers");
+    expect((await runDkv(words)).exitCode).toBe(0);
+    const loaded = await addAt("b");
+    expect(loaded).toEqual({ isNew: false, id });
   } finally {
     rmSync(root, { recursive: true });
   }

@@ -219,12 +219,12 @@ test("a feed's commands are taken as their source means them", async () => {
     lines.map((line) => line.split(" ")),
   );
   feed.close();
-  expect(replies.filter(isError)).toEqual([]);
+  const tooLong = expect.stringContaining("at most 2000 bytes together");
+  expect(replies.filter(isError)).toEqual([tooLong, tooLong]);
   expect(await ask("XLEN fed")).toBe(2);
   expect(`${await ask("XINFO GROUPS fed")}`).toEndWith("1-0,entries-read,1,lag,1");
   expect(`${await ask("XINFO STREAM fed FULL")}`).toContain(
     "pending,1-0,c,4000000000000,1,3-0,c,4000000000000,1,4-0,,0,7,consumers",
   );
-  expect(await ask("INFO stats")).toContain("dropped_idmp_commands:2\r\n");
   expect(`${await ask("XINFO STREAM fed")}`).toMatch(/idmp-duration,10,.*iids-added,3,/);
 });

@@ -7,7 +7,12 @@ import type { Words } from "../../commands/generated/sample-values.ts";
 import { HAS_REDIS } from "../../model/subject.ts";
 import { DKV } from "../../support/dkv-program.ts";
 import { askEach, askValue, RawConnection, type ReplyValue } from "../../support/raw-connection.ts";
-import { redisCommand, type ServerProcess, startServer } from "../../support/server-process.ts";
+import {
+  AS_REDIS_70,
+  redisCommand,
+  type ServerProcess,
+  startServer,
+} from "../../support/server-process.ts";
 import { requestsOf, ruleLists, SHARED_CATEGORIES } from "./random-rules.ts";
 
 if (!HAS_REDIS) console.warn("skipped: ACL beside redis-server: it is not installed");
@@ -76,6 +81,7 @@ describe.skipIf(!HAS_REDIS)("dkv answers as redis-server", () => {
         dir,
         "--appendfsync",
         "no",
+        ...AS_REDIS_70,
       ]),
     );
     servers.push(await startServer(redisCommand));

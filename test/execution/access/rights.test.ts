@@ -79,7 +79,7 @@ test("a user without rights runs no command of the table, directly or in a scrip
   };
   expect(await passed(nobody, [], /^-(NOPERM|EXECABORT .* NOPERM)/)).toEqual([]);
   const inScript =
-    /^-ERR (The user executing the script can't run|This Redis command is not allowed)/;
+    /^-ERR (ACL failure in script: User scripter has no permissions to run|This Redis command is not allowed)/;
   expect(await passed(scripter, ["EVAL", CALL, "0"], inScript)).toEqual([]);
   expect(await passed(scripter, ["FCALL", "call", "0"], inScript)).toEqual([]);
 });
@@ -124,7 +124,7 @@ test("a long script is checked too, and its refusal counts once although it runs
   const user = await logIn("slow", "~a:* +@all");
   await ask(admin, "ACL LOG RESET");
   const script = `redis.pcall('get', 'b') ${SPIN} return redis.pcall('set', 'c', 1)`;
-  expect(await askValue(user, "EVAL", script, "0")).toContain("can't access at least one");
+  expect(await askValue(user, "EVAL", script, "0")).toContain("No permissions to access a key");
   const log = (await ask(admin, "ACL LOG")) as unknown[][];
   expect(log.map((entry) => [entry[1], entry[7]])).toEqual([
     [1, "c"],

@@ -261,7 +261,7 @@ test("a consumer of a group learns that its stream has expired, although no comm
   await ask(admin, "XGROUP", "CREATE", "s", "g", "$", "MKSTREAM");
   const client = await waiting(..."XREADGROUP GROUP g c BLOCK 0 STREAMS s >".split(" "));
   await ask(admin, "PEXPIRE", "s", "1");
-  expect(Buffer.from((await client.reply())!).toString()).toStartWith("-UNBLOCKED");
+  expect(Buffer.from((await client.reply())!).toString()).toStartWith("-NOGROUP");
 });
 
 test("a wait for many keys takes few objects, and a later wait joins it only at its own key", () => {

@@ -6,7 +6,7 @@ import { expect, test } from "bun:test";
 import { SimRandom } from "../../sim/random.ts";
 import { DKV } from "../../support/dkv-program.ts";
 import { askText, askValue, encodeRequest, RawConnection } from "../../support/raw-connection.ts";
-import { redisCommand, startServer } from "../../support/server-process.ts";
+import { AS_REDIS_70, redisCommand, startServer } from "../../support/server-process.ts";
 import { CONTENTS, FILL, randomLargeProgram } from "./random-large-programs.ts";
 import { randomProgram } from "./random-programs.ts";
 
@@ -33,7 +33,7 @@ test.skipIf(Bun.which("redis-server") === null)(
   "dkv answers random Lua programs as redis-server does",
   async () => {
     const servers = await Promise.all([
-      startServer((port, dir) => [...DKV, "--port", `${port}`, "--dir", dir]),
+      startServer((port, dir) => [...DKV, "--port", `${port}`, "--dir", dir, ...AS_REDIS_70]),
       startServer(redisCommand),
     ]);
     try {
@@ -80,7 +80,7 @@ test.skipIf(Bun.which("redis-server") === null)(
   "programs that choose their calls on large values by TIME and by chance do what redis-server does with the same choices",
   async () => {
     const servers = await Promise.all([
-      startServer((port, dir) => [...DKV, "--port", `${port}`, "--dir", dir]),
+      startServer((port, dir) => [...DKV, "--port", `${port}`, "--dir", dir, ...AS_REDIS_70]),
       startServer(redisCommand),
     ]);
     try {

@@ -1,4 +1,5 @@
 /** Scripts on a server by itself: the language, limits, long scripts, and what a crash leaves. */
+
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import golden from "../../golden/lua-snippets.json" with { type: "json" };
 import { until } from "../../support/dkv-cluster.ts";
@@ -10,6 +11,7 @@ import {
   nextValue,
   RawConnection,
 } from "../../support/raw-connection.ts";
+import { AS_REDIS_70 } from "../../support/server-process.ts";
 
 /** Takes so long that a script goes on in slices, and a slice ends. */
 const SPIN =
@@ -28,7 +30,13 @@ async function connect(): Promise<void> {
 }
 
 beforeAll(async () => {
-  server = await ManagedDkv.start(["--maxmemory", "256mb", "--engine-segment-bytes", "1mb"]);
+  server = await ManagedDkv.start([
+    "--maxmemory",
+    "256mb",
+    "--engine-segment-bytes",
+    "1mb",
+    ...AS_REDIS_70,
+  ]);
   await connect();
 });
 afterAll(() => server.dispose());

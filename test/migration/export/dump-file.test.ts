@@ -1,6 +1,14 @@
 /** SAVE and BGSAVE with `bgsave-rdb`. */
 import { afterAll, expect, spyOn, test } from "bun:test";
-import { chmodSync, existsSync, mkdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
+import {
+  chmodSync,
+  existsSync,
+  mkdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from "node:fs";
 import { Readable } from "node:stream";
 import {
   type ProcessMemory,
@@ -50,9 +58,10 @@ test.skipIf(!HAS_REDIS)(
     const first = readFileSync(dump);
     const [firstSeconds] = await run(port, "LASTSAVE");
 
-    const unfit = await run(port, "HSETEX h EX 9999 FIELDS 1 f v", "SAVE", "DEL h", "LASTSAVE");
-    const refusal = expect.stringMatching(/^-ERR cannot save: .*redis-compatibility 7.4/);
-    expect(unfit).toEqual([1, refusal, 1, firstSeconds!]);
+    mkdirSync(`${dump}.dkv-part`);
+    const refusal = expect.stringMatching(/^-ERR cannot save: /);
+    expect(await run(port, "SAVE", "LASTSAVE")).toEqual([refusal, firstSeconds!]);
+    rmSync(`${dump}.dkv-part`, { recursive: true });
     expect(await info()).toContain("rdb_last_bgsave_status:err");
     expect([readFileSync(dump), existsSync(`${dump}.dkv-part`)]).toEqual([first, false]);
 

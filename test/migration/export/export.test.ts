@@ -5,6 +5,7 @@ import { HAS_REDIS } from "../../model/subject.ts";
 import { askAll, until } from "../../support/dkv-cluster.ts";
 import type { DkvProcess } from "../../support/dkv-process.ts";
 import { encodeRequest, silentClient } from "../../support/raw-connection.ts";
+import { AS_REDIS_70 } from "../../support/server-process.ts";
 import {
   ExportScene,
   exportHere,
@@ -24,7 +25,7 @@ let server: DkvProcess;
 let expected: unknown[];
 
 beforeAll(async () => {
-  server = await scene.dkv("data", "--appendfsync", "no");
+  server = await scene.dkv("data", "--appendfsync", "no", ...AS_REDIS_70);
   await askAll(server.port, SAMPLE_DATA);
   expected = await sampleView(server.port);
 }, 120_000);
@@ -70,10 +71,12 @@ describe.skipIf(!HAS_REDIS)("a running server", () => {
   });
 
   test("answers the child's error in place of a file", async () => {
-    await run(server.port, `HSETEX h PXAT ${LATER} FIELDS 1 f v`);
-    const { exitCode, stderr } = await fetchRdb("redis-cli", server.port, scene.path("none.rdb"));
-    await run(server.port, "DEL h");
-    expect([exitCode, stderr]).toEqual([1, expect.stringMatching(/key "h" .* fields that expire/)]);
+    const failing = await scene.dkv("failing");
+    await run(failing.port, "SET k v");
+    writeFileSync(scene.path("failing/IDENTITY"), "{");
+    const { exitCode, stderr } = await fetchRdb("redis-cli", failing.port, scene.path("none.rdb"));
+    await failing.kill();
+    expect([exitCode, stderr]).toEqual([1, expect.stringMatching(/cannot export: .*IDENTITY/)]);
   });
 
   test("has its directory refused by dkv export", async () => {
@@ -86,22 +89,6 @@ describe.skipIf(!HAS_REDIS)("a running server", () => {
     const address = `redis://127.0.0.1:${server.port}`;
     const { status, errors } = await exportHere([address, scene.path("refused.rdb")]);
     expect([status, errors]).toEqual([2, expect.stringContaining("redis-cli -u URL --rdb")]);
-  });
-
-  test("keeps the expiries of fields in DUMP with redis-compatibility 7.4", async () => {
-    await run(server.port, "HSET h a 1 b 2", `HPEXPIREAT h ${LATER} FIELDS 1 b`);
-    const expiriesAfter = async (version: string) => {
-      const [, payload] = await run(
-        server.port,
-        `CONFIG SET redis-compatibility ${version}`,
-        "DUMP h",
-      );
-      await askAll(server.port, [["RESTORE", "copy", "0", payload as string]]);
-      return (await run(server.port, "HPEXPIRETIME copy FIELDS 2 a b", "DEL copy"))[0];
-    };
-    expect(await expiriesAfter("7.4")).toEqual([-1, Number(LATER)]);
-    expect(await expiriesAfter("7.0")).toEqual([-1, -1]);
-    await run(server.port, "DEL h");
   });
 });
 
@@ -137,8 +124,15 @@ describe.skipIf(!HAS_REDIS)("dkv export", () => {
 
   test("stops at a field that expires, names the key and the flags, and keeps the old file", async () => {
     writeFileSync(scene.path("old.rdb"), "old");
-    const { status, errors } = await exportHere([expiring, scene.path("old.rdb")]);
-    expect(errors).toMatch(/key "h" of database 3 .*--for redis-7.4, --for valkey-9 or --aof/);
+    const { status, errors } = await exportHere([
+      "--for",
+      "redis-7.2",
+      expiring,
+      scene.path("old.rdb"),
+    ]);
+    expect(errors).toMatch(
+      /key "h" of database 3 .*--for one of redis-7.4, .*valkey-9, or use --aof/,
+    );
     expect([status, readFileSync(scene.path("old.rdb"), "utf8")]).toEqual([1, "old"]);
     expect(readdirSync(scene.root).filter((name) => name.includes("scratch"))).toEqual([]);
   });
@@ -167,6 +161,7 @@ describe.skipIf(!HAS_REDIS)("dkv export", () => {
   test.each([
     [[data], 2, "name a data directory and a file"],
     [["--aof", "--for", "valkey-9", data, "-"], 2, "cannot be used with"],
+    [["--drop", "field-expiries", data, "-"], 2, "Choose among"],
     [[data, expiring], 1, "is not a regular file"],
     [[data, expiring, "-"], 1, "are not nodes of one cluster"],
     [[scene.root, "-"], 1, "is not a data directory"],

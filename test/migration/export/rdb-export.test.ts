@@ -2,7 +2,7 @@ import { afterAll, beforeAll, beforeEach, expect, spyOn, test } from "bun:test";
 import { slotOfName } from "../../../src/base/slots/slot.ts";
 import type { ExportSource } from "../../../src/migration/export/export-source.ts";
 import { exportRdb } from "../../../src/migration/export/rdb-export.ts";
-import { REDIS_70, REDIS_74 } from "../../../src/rdb/rdb-dialects.ts";
+import { REDIS_70 } from "../../../src/rdb/rdb-dialects.ts";
 import { LoadingServer } from "../load/loading-server.ts";
 
 const KEYS = Array.from({ length: 400 }, (_, at) => `key:${at}`);
@@ -21,7 +21,7 @@ async function exportSets(...setIds: string[]) {
     commandSpool: undefined,
     isFunctionsOnly: false,
     nowMs: scene.clock.nowMs,
-    expiryAdvice: "",
+    dropped: [],
     async write() {},
     onProgress() {},
     note: (text) => notes.push(text),
@@ -83,7 +83,7 @@ test("exports and imports have the system's times after the clock was a year ahe
   const open = async () => ({ store: ahead.server.context.store, check() {}, async close() {} });
   const pieces: Buffer[] = [];
   await exportRdb([{ name: "a", bytes: 0, open }], {
-    dialect: REDIS_74,
+    dropped: [],
     nowMs,
     write: async (bytes) => void pieces.push(Buffer.from(bytes)),
     onProgress() {},

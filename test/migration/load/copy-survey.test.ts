@@ -18,7 +18,7 @@ const LONG_KEY = "k".repeat(60_000);
 let dkv: LoadingServer;
 
 beforeAll(async () => {
-  dkv = await LoadingServer.start(["--redis-compatibility", "7.4"]);
+  dkv = await LoadingServer.start();
 });
 afterAll(async () => {
   expect(await dkv.stop()).toEqual([]);

@@ -81,7 +81,6 @@ test("nothing expires while an AOF is replayed, and each file begins in database
   );
   const node = beside(files);
   expect(await served(node)).toBe("base=2 k=6 3:other=1");
-  expect(node.warnings).toContain("set redis-compatibility 7.4");
 
   const again = await new StartingNode(node.fileSystem.image()).start();
   const client = await RawConnection.open(again.port);

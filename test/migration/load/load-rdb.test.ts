@@ -36,7 +36,7 @@ const MAGIC = "REDIS0014";
 let dkv: LoadingServer;
 
 beforeAll(async () => {
-  dkv = await LoadingServer.start(["--redis-compatibility", "7.4"]);
+  dkv = await LoadingServer.start();
 });
 
 afterAll(async () => {
@@ -173,7 +173,7 @@ test.each([21, 26, 27])(
   "a stream of type %d keeps active times and released entries",
   async (type) => {
     const { report } = await dkv.load(rdbOf(MAGIC, keyOf(type, "k", streamOf(type)), text("z")));
-    expect([report.droppedProducerIds, report.releasedEntries]).toEqual([0, type === 27 ? 1 : 0]);
+    expect(report.releasedEntries).toBe(type === 27 ? 1 : 0);
     const loaded = await dkv.ask("XINFO", "STREAM", "k", "FULL");
     const shown = JSON.stringify(loaded);
     expect(/"idmp-duration",60,.*"iids-added",2,/.test(shown)).toBe(type > 21);

@@ -6,7 +6,12 @@ import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { SimRandom } from "../../sim/random.ts";
 import { DKV } from "../../support/dkv-program.ts";
 import { encodeRequest, RawConnection } from "../../support/raw-connection.ts";
-import { redisCommand, type ServerProcess, startServer } from "../../support/server-process.ts";
+import {
+  AS_REDIS_70,
+  redisCommand,
+  type ServerProcess,
+  startServer,
+} from "../../support/server-process.ts";
 import { PushClient } from "./push-client.ts";
 import {
   BLOCKING_WRITES,
@@ -108,6 +113,7 @@ describe.skipIf(Bun.which("redis-server") === null)("as redis-server, dkv sends"
       dir,
       "--appendfsync",
       "no",
+      ...AS_REDIS_70,
     ];
     servers = await Promise.all([startServer(dkv), startServer(redisCommand)]);
   }, TIMEOUT_MS);

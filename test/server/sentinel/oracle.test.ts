@@ -12,7 +12,12 @@ import {
   RawConnection,
   type ReplyValue,
 } from "../../support/raw-connection.ts";
-import { redisCommand, type ServerProcess, startServer } from "../../support/server-process.ts";
+import {
+  AS_REDIS_70,
+  redisCommand,
+  type ServerProcess,
+  startServer,
+} from "../../support/server-process.ts";
 import { NAME, nodeAt, SentinelFixture } from "./sentinel-fixture.ts";
 
 const PASSWORD = "secret";
@@ -206,7 +211,7 @@ describe.skipIf(!HAS_ORACLE)("the Sentinel port answers as Redis's sentinel", ()
         `${await askSentinel(oracle.port, "SENTINEL", "replicas", NAME)}`,
       ),
     );
-    fixture = new SentinelFixture(["--sentinel-password", PASSWORD]);
+    fixture = new SentinelFixture(["--sentinel-password", PASSWORD, ...AS_REDIS_70]);
     fixture.sentinelPorts.set("b".repeat(40), other.port);
     fixture.show(nodeAt("a", master.port), [nodeAt("b", replica.port)]);
   }, TEST_MS);

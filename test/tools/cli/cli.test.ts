@@ -165,7 +165,7 @@ describe("the options of health checks", () => {
     const { status, stdout } = await check("-p", `${freePort()}`, flag);
     expect([status, stdout]).toEqual([
       0,
-      expect.stringMatching(/^redis-cli 7\.0\.15 \(dkv .+\)\n$/),
+      expect.stringMatching(/^redis-cli 8\.6\.0 \(dkv .+\)\n$/),
     ]);
   });
 });

@@ -12,7 +12,7 @@ import { ARRAY, expiring, keyOf, MODULE, rdbOf } from "../../migration/load/rdb-
 import { imageOf, StartingNode } from "../../migration/load/starting-node.ts";
 import { askAll } from "../../support/dkv-cluster.ts";
 import { askValue, encodeRequest, RawConnection } from "../../support/raw-connection.ts";
-import { redisCommand, startServer } from "../../support/server-process.ts";
+import { AS_REDIS_70, redisCommand, startServer } from "../../support/server-process.ts";
 import { StaticCluster } from "../../support/static-cluster.ts";
 
 const LATER_MS = 4_000_000_000_000;
@@ -50,7 +50,7 @@ const fullStream = (connection: RawConnection) =>
   );
 
 beforeAll(async () => {
-  dkv = await new StartingNode(imageOf({})).start();
+  dkv = await new StartingNode(imageOf({}), AS_REDIS_70).start();
   client = await RawConnection.open(dkv.port);
   let directory = "";
   const peer = await startServer((port, made) => {
@@ -178,7 +178,6 @@ test("a dry run lists all obstacles; an import meets them before its first write
   expect(listed).toStartWith("1 Dry run, nothing was written.");
   for (const shown of ['"m"', '"r"', '"long"', "NOSUCH", '"far" in database 16', `--skip ${kinds}`])
     expect(listed).toContain(shown);
-  expect(listed).toContain("set redis-compatibility 7.4");
   expect(await importBytes("a.aof", aof)).toMatch(/^1 dkv: key "m": .*--skip modules/s);
   const matched = ["--match", "a", "--skip", "libraries", "--dry-run"];
   expect(await importBytes("a.rdb", rdb, ...matched)).toStartWith("0 ");

@@ -79,7 +79,6 @@ export function statisticsFields({
     ["acl_access_denied_key", statistics.denied.key],
     ["acl_access_denied_channel", statistics.denied.channel],
     ["pubsub_dropped_messages", broker.droppedMessages],
-    ["dropped_idmp_commands", statistics.droppedIdmpCommands],
     ["internal_errors", store.boundary.count],
   ];
 }

@@ -13,7 +13,6 @@
  * are hidden at once, and each new name removes some. Counts are differences of ranks.
  */
 import { REDIS8_FORMAT } from "../../../base/record/formats.ts";
-import { Refusal } from "../../../base/reply-errors.ts";
 import { isAfter, type NamedEntry, type ProducerState } from "../../../base/stream-producers.ts";
 import { ItemTree } from "../trees/item-tree.ts";
 import { TreeKey } from "../trees/tree-key.ts";
@@ -50,15 +49,9 @@ export class StreamProducers {
     return { seconds: at(0), namesMax: at(1), added: at(2), duplicates: at(3) };
   }
 
-  /** Comes before any change. Returns the refusal if a node of the cluster is too old for producers. */
-  raiseFormat(): Refusal | undefined {
-    try {
-      this.#pages.raiseFormat(REDIS8_FORMAT);
-      return undefined;
-    } catch (error) {
-      if (error instanceof Refusal) return error;
-      throw error;
-    }
+  /** Comes before any change. Throws a Refusal if a node of the cluster is too old for producers. */
+  raiseFormat(): void {
+    this.#pages.raiseFormat(REDIS8_FORMAT);
   }
 
   putState({ seconds, namesMax, added, duplicates }: ProducerState): void {

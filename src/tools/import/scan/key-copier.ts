@@ -195,11 +195,7 @@ export class KeyCopier {
         for (const part of value.elements) checkNan(part, this.#facts);
         return true;
       }
-      for (const element of value.elements)
-        if ("droppedCount" in element && element.droppedCount > 0)
-          this.#request.counts.notes.add(
-            "note: IDs of XADD … IDMP that are too long were dropped.",
-          );
+      for (const _ of value.elements);
       return true;
     } catch (error) {
       if (error === BAD_FORMAT) return false;

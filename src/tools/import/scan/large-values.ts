@@ -222,6 +222,8 @@ async function* streamCommands(value: RemoteValue, name: Buffer, count: number, 
   const { key } = value;
   const [info, groups] = await value.ask(["XINFO", "STREAM", key], ["XINFO", "GROUPS", key]);
   const fields = mapOf(info);
+  // Only DUMP shows the names of producers.
+  if (Number(fields.get("iids-tracked") ?? 0) > 0) return yield* dumpedCommands(value, name);
   const length = fields.get("length") as number;
   const state = {
     kind: "state",
@@ -235,7 +237,6 @@ async function* streamCommands(value: RemoteValue, name: Buffer, count: number, 
   const [firstId = "0-0"] = itemsOf<string>(fields.get("first-entry"));
   outline.add({ kind: "entry", id: idBytes(firstId), strings: [] });
   outline.add(state);
-  // No command lists the names of producers, so only their settings and counters arrive.
   if (fields.has("idmp-duration")) {
     const state = {
       seconds: Number(fields.get("idmp-duration")),
@@ -243,7 +244,7 @@ async function* streamCommands(value: RemoteValue, name: Buffer, count: number, 
       added: Number(fields.get("iids-added")),
       duplicates: Number(fields.get("iids-duplicates")),
     };
-    outline.add({ kind: "producers", state, droppedCount: 0 });
+    outline.add({ kind: "producers", state });
   }
   const rows = itemsOf(groups).map((group) => mapOf(group));
   const pendingBytes =
