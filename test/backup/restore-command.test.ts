@@ -1,8 +1,12 @@
 /** One real round: a server backs up to a directory and is killed. The commands that read its backup run in this process. */
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import * as fs from "node:fs";
+import { shapeOf } from "../../src/app/backup/fixed-restore.ts";
 import { withPasswords } from "../../src/app/backup/restore-cluster.ts";
 import { runRestore } from "../../src/app/backup/restore-command.ts";
+import { repositoryPlace } from "../../src/app/shared/backup-options.ts";
+import { openObjects } from "../../src/backup/objects/open-objects.ts";
+import { Repository } from "../../src/backup/repository/repository.ts";
 import { momentText } from "../../src/backup/restore/moment-text.ts";
 import { SystemClock } from "../../src/base/clock.ts";
 import { DiskFileSystem } from "../../src/base/disk/file-system.ts";
@@ -10,6 +14,7 @@ import { SystemProcessMemory } from "../../src/base/memory/process-memory.ts";
 import { ExportScene, exportHere, run } from "../migration/export/export-support.ts";
 import { imageOf, StartingNode } from "../migration/load/starting-node.ts";
 import { until } from "../support/dkv-cluster.ts";
+import { seededBytes } from "./archive-fixture.ts";
 
 const scene = new ExportScene();
 const BACKUP = scene.path("backup");
@@ -49,7 +54,12 @@ async function ask(directory: string, ...lines: string[]) {
 beforeAll(async () => {
   const server = await scene.dkv("original", "--backup-to", BACKUP);
   const { port } = server;
-  await run(port, "ACL SETUSER app on nopass ~* +@all", "SAVE");
+  await run(
+    port,
+    "ACL SETUSER app on nopass ~* +@all",
+    "ACL SETUSER leaked on nopass +@all",
+    "SAVE",
+  );
   emptyMs = Date.now();
   await until("the clock has moved", async () => Date.now() > emptyMs + 2);
   await run(port, "SET key first", "SET brief since-expired EX 3600");
@@ -57,7 +67,7 @@ beforeAll(async () => {
   await until("the clock has moved", async () => Date.now() > firstMs + 2);
   await run(port, "SET key second", "DEL brief");
   for (let count = 0; count < 3; count++) await run(port, "FLUSHALL");
-  await run(port, "SET key third", "FEED OPEN migration READONLY");
+  await run(port, "ACL DELUSER leaked", "SET key third", "FEED OPEN migration READONLY");
   expect(await run(port, "SAVE")).toEqual(["OK"]);
   await server.kill();
   fs.rmSync(scene.path("original"), { recursive: true });
@@ -78,6 +88,27 @@ test("dkv restore --before-flush brings back keys and users after all of the dis
   expect(output).toContain("keys        1\n");
   expect(output).toContain(`start       dkv --dir ${directory}\n`);
   expect(await ask(directory, "GET key", "ACL USERS")).toEqual(["second", ["app", "default"]]);
+});
+
+test("--old-users brings a deleted user back, for a server and in the plan of a cluster", async () => {
+  const directory = scene.path("old");
+  await restoreHere(["--dir", directory, "--before-flush", "--old-users"]);
+  expect(await ask(directory, "ACL USERS")).toEqual([["app", "default", "leaked"]]);
+  const objects = openObjects(repositoryPlace(BACKUP, {}, {}).objects, {
+    clock: new SystemClock(),
+    random: Math.random,
+  });
+  const repository = await Repository.open({ objects, random: seededBytes(1) });
+  const plannedUsers = async (...more: string[]) => {
+    const { output } = await restoreHere(["--cluster", "-n", "--json", "--before-flush", ...more]);
+    return [...(await shapeOf(repository, JSON.parse(output).plan)).users.keys()];
+  };
+  expect([await plannedUsers(), await plannedUsers("--old-users")]).toEqual([
+    ["app"],
+    ["app", "leaked"],
+  ]);
+  objects.close();
+  expect((await restoreHere(["--dir", directory, "--old-users", "--no-users"])).status).toBe(2);
 });
 
 test("dkv restore ends the feeds of the original and says so, unless it is to keep them", async () => {

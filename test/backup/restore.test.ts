@@ -10,6 +10,7 @@ import { choosePoint, type RestoreWish } from "../../src/backup/restore/choose-p
 import { momentText } from "../../src/backup/restore/moment-text.ts";
 import { restoreSet } from "../../src/backup/restore/restore-set.ts";
 import { type RestoredPlace, withRestoredStore } from "../../src/backup/restore/restored-store.ts";
+import { restoredUsers } from "../../src/backup/restore/restored-users.ts";
 import { exportRdb } from "../../src/migration/export/rdb-export.ts";
 import { readIdentity } from "../../src/store/directory/identity.ts";
 import { readUsersFile } from "../../src/store/directory/users-file.ts";
@@ -317,10 +318,10 @@ test("a random moment equals what the server had then, and check is clean", asyn
   await expectMoment({ atMs }, { ms: atMs, contents: { keys: [], libraries: [] } });
 });
 
-test("a restored directory has the users of its moment, and an id of its own", async () => {
+test("a restored directory has the newest users unless it asks for old ones, and an id of its own", async () => {
   const disks = [diskOf(), diskOf(), diskOf()];
-  await scene.restore({ atMs: early.ms }, disks[0]!);
-  await scene.restore({ atMs: late.ms }, disks[1]!);
+  await scene.restore({ atMs: early.ms }, disks[0]!, { takesOldUsers: true });
+  await scene.restore({ atMs: early.ms }, disks[1]!);
   await scene.restore({ atMs: late.ms }, disks[2]!, { skipsUsers: true });
   const users = disks.map((disk) => readUsersFile(disk, DIRECTORY)?.lines);
   expect(users).toEqual([undefined, new Map(USERS), undefined]);
@@ -542,4 +543,27 @@ describe("a moment that the backup lacks", () => {
     const older = bases.slice(0, bases.indexOf(base)).map(baseName);
     await without([piece, ...older], () => expectNearest(late.ms, piece, [1]), true);
   });
+});
+
+test("the newest users are those of the history that has continued the restored one, and not of a drill", async () => {
+  const { repository } = scene;
+  const original = await repository.history(SET.history);
+  const namesAt = async (atMs?: number) => [
+    ...(await restoredUsers(repository, SET.history, atMs)).keys(),
+  ];
+  const add = async (id: string, createdMs: number, user?: string) => {
+    const origin = { history: SET.history, timeMs: early.ms };
+    await repository.putHistory({ ...original, id, createdMs, origin });
+    await repository.putLayout(id, createdMs, {
+      mode: "server",
+      sets: [],
+      users: user === undefined ? undefined : [[user, "on"]],
+    });
+  };
+  const endMs = scene.node.clock.nowMs;
+  await add("drill", early.ms + 1, "tester");
+  await add("without", endMs + 1000);
+  expect(await namesAt()).toEqual(["app"]);
+  await add("successor", endMs + 2000, "renamed");
+  expect([await namesAt(), await namesAt(late.ms)]).toEqual([["renamed"], ["app"]]);
 });

@@ -12,6 +12,7 @@ import { type ClusterPlan, latestMsOf } from "../../backup/restore/cluster-plan.
 import { RestoreError } from "../../backup/restore/restore-error.ts";
 import { checkPoint } from "../../backup/restore/restore-set.ts";
 import { countKeys } from "../../backup/restore/restored-store.ts";
+import { restoredUsers } from "../../backup/restore/restored-users.ts";
 import { readTextFile } from "../../base/disk/text-file.ts";
 import { DOCUMENT_BYTES_MAX } from "../../cluster/coordination/coordinator.ts";
 import { ID } from "../../cluster/coordination/paths.ts";
@@ -38,6 +39,8 @@ export const recordSchema = z.object({
   slotHash: z.enum(["crc32", "crc16"]),
   databases: count.optional(),
   hasUsers: z.boolean(),
+  /** Missing: the users are the newest of the backup when the cluster is made. */
+  hasOldUsers: z.literal(true).optional(),
   sets: z.array(
     z.object({
       point: z.object({
@@ -73,7 +76,7 @@ export interface FixingParts extends SetsRestore {
 
 /** Makes the checks that need no table and no frame. Throws RestoreError. */
 export async function fixRestore(
-  { repository, request, skipsUsers }: FixingParts,
+  { repository, request, skipsUsers, takesOldUsers }: FixingParts,
   cut: ClusterPlan,
   copies: CopiesWish,
 ): Promise<FixedRestore> {
@@ -89,7 +92,8 @@ export async function fixRestore(
     mode: layout.mode === "sharded" || cut.sets.length > 1 ? "sharded" : "plain",
     slotHash,
     databases: layout.databases,
-    hasUsers: skipsUsers !== true && (layout.users?.length ?? 0) > 0,
+    hasUsers: skipsUsers !== true && (await usersOf(repository, cut, takesOldUsers)).size > 0,
+    ...(takesOldUsers && { hasOldUsers: true }),
     sets: cut.sets.map((set) => ({ ...set, ...copiesOf(layout, set.point.set, copies) })),
   };
   if (Buffer.byteLength(JSON.stringify(plan)) > DOCUMENT_BYTES_MAX)
@@ -148,7 +152,7 @@ export async function shapeOf(
     slotHash: plan.slotHash,
     mode: plan.mode,
     databases: plan.databases,
-    users: new Map(plan.hasUsers ? layout.users : []),
+    users: plan.hasUsers ? await usersOf(repository, plan, plan.hasOldUsers) : new Map(),
     sets: plan.sets,
   };
 }
@@ -192,6 +196,10 @@ export async function restoreFixedSet(
 
 function newId(repository: Repository): string {
   return Buffer.from(repository.random(ID_BYTES)).toString("hex");
+}
+
+function usersOf(repository: Repository, cut: ClusterPlan, isOld: boolean | undefined) {
+  return restoredUsers(repository, cut.history, isOld ? latestMsOf(cut) : undefined);
 }
 
 async function layoutOf(repository: Repository, cut: ClusterPlan): Promise<BackupLayout> {

@@ -30,6 +30,7 @@ const PLANNED = [
   "history",
   "line",
   "users",
+  "oldUsers",
   "replicationFactor",
   "writeQuorum",
 ];
@@ -95,7 +96,7 @@ export function addClusterOptions(command: Command): Command {
     )
     .option(
       "--own-password",
-      "give a stored user default the requirepass of --config, in place of its passwords then",
+      "give a stored user default the requirepass of --config, in place of its passwords in the backup",
     )
     .option("--json", "with --dry-run: print them as a plan for --plan")
     .addOption(

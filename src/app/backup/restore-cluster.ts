@@ -173,7 +173,7 @@ export class ClusterRestore {
 
   #requireSame({ replicationFactor, writeQuorum }: CopiesWish): void {
     const { plan } = this;
-    const { repository, history, request, skipsUsers } = this.#parts;
+    const { repository, history, request, skipsUsers, takesOldUsers } = this.#parts;
     const begun = `ZooKeeper has a restore to ${momentText(plan.momentMs)} at this path`;
     if (plan.repository !== repository.id || plan.history !== history)
       throw new RestoreError(
@@ -187,7 +187,8 @@ export class ClusterRestore {
     if (
       (request !== "" && request !== plan.request) ||
       hasOtherCopies ||
-      (skipsUsers === true && plan.hasUsers)
+      (skipsUsers === true && plan.hasUsers) ||
+      (takesOldUsers === true && plan.hasOldUsers !== true)
     )
       throw new RestoreError(
         `${begun}, which began with other options. To continue it, leave out the options for moment, copies and users. For another restore, name a new path`,
@@ -216,7 +217,7 @@ function parsePlan(data: Uint8Array): RecordedPlan {
   }
 }
 
-/** The password of an earlier moment may have been retired since. The user's other rules stay, and so does `nopass`. */
+/** The password in the backup may have been retired since. The user's other rules stay, and so does `nopass`. */
 export function withPasswords(users: StoredLines, passwords: readonly string[]): StoredLines {
   const rules = users.get("default");
   if (rules === undefined || passwords.length === 0) return users;

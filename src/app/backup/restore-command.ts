@@ -5,7 +5,7 @@
  *   0 the directory is ready    1 the restore has failed    2 wrong arguments
  */
 import * as path from "node:path";
-import { Command } from "commander";
+import { Command, Option } from "commander";
 import { overlapProblem } from "../../backup/objects/directory-objects.ts";
 import { SERVER_SET } from "../../backup/repository/names.ts";
 import { ignoreDamage } from "../../backup/repository/repository.ts";
@@ -90,6 +90,7 @@ interface RestoreFlags extends MomentFlags, ClusterFlags {
   /** Undefined only with --cluster. */
   readonly dir: string | undefined;
   readonly users: boolean;
+  readonly oldUsers?: boolean;
   readonly keepFeeds?: boolean;
   readonly quiet: boolean;
 }
@@ -277,10 +278,17 @@ class RestoreRun {
       );
   }
 
+  /** For the request that a directory notes. A restore that has begun with other users does not keep them. */
+  get #usersWord(): string {
+    const { users, oldUsers } = this.#flags;
+    return oldUsers ? "old" : users ? "newest" : "none";
+  }
+
   async #restoreServer(backup: HeldBackup, wish: RestoreWish): Promise<void> {
     const { repository, history } = backup;
     const { fileSystem } = this.#environment;
-    const { at, beforeFlush, users } = this.#flags;
+    const { at, beforeFlush } = this.#flags;
+    const users = this.#usersWord;
     const directory = this.#directory;
     const request = JSON.stringify([repository.id, history.id, at, beforeFlush, users, wish.line]);
     const begun = inspectTarget({ fileSystem, directory });
@@ -312,9 +320,9 @@ class RestoreRun {
   /** Restores all sets of a cluster into one server. */
   async #restoreSets(backup: HeldBackup, wish: RestoreWish): Promise<void> {
     const { repository, history } = backup;
-    const { at, beforeFlush, users, keepFeeds } = this.#flags;
+    const { at, beforeFlush, keepFeeds } = this.#flags;
     const directory = this.#directory;
-    const asked = [repository.id, history.id, at, beforeFlush, users];
+    const asked = [repository.id, history.id, at, beforeFlush, this.#usersWord];
     const words = `${JSON.stringify(wish.line === undefined ? asked : [...asked, wish.line])} `;
     const begun = inspectTarget({ fileSystem: this.#environment.fileSystem, directory })?.request;
     const isPinned = at !== undefined && begun?.startsWith(words) === true;
@@ -357,6 +365,7 @@ class RestoreRun {
       clock,
       removeTree,
       skipsUsers: !this.#flags.users,
+      takesOldUsers: this.#flags.oldUsers === true,
       note: (text) => this.#note(text),
       onFeed: this.#flags.keepFeeds ? undefined : (feed) => this.#note(feedText(feed)),
       onProgress: (work, done, total) => {
@@ -377,6 +386,7 @@ class RestoreRun {
       request,
       directory: this.#directory,
       skipsUsers: !this.#flags.users,
+      takesOldUsers: this.#flags.oldUsers === true,
       note: (text) => this.#note(text),
       onProgress: (done, total) => {
         collect(done);
@@ -462,7 +472,7 @@ function feedText({ name, server, isLoading }: FeedSource): string {
 function describeCommand(command: string): Command {
   const program = new Command(`${command} restore`)
     .description(
-      "Fills an empty directory with the data of a backup as it was at any moment: all databases, functions and stored users. " +
+      "Fills an empty directory with the data of a backup as it was at any moment: all databases and functions, with the newest stored users. " +
         "No server starts on the directory until it is complete, and the same command continues a restore that was interrupted. " +
         "Keys that have expired since are gone when the server starts; dkv export shows them. The backup of the restored " +
         "server is a new history, so a drill cannot write into the original's.",
@@ -472,6 +482,12 @@ function describeCommand(command: string): Command {
     .option("--dir <dir>", "the new data directory; if it exists, it has to be empty");
   return addClusterOptions(addMomentOptions(program))
     .option("--no-users", "leave out the users that clients had made with ACL SETUSER")
+    .addOption(
+      new Option(
+        "--old-users",
+        "take the users of the restored moment, also those that were deleted since (default: the newest)",
+      ).conflicts("users"),
+    )
     .option(
       "--keep-feeds",
       "let the restored server continue the REPLICAOF or the import of that moment (default: end them)",

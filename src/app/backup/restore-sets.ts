@@ -41,6 +41,7 @@ export interface SetsRestore {
   /** See RestoreTarget. */
   readonly request?: string;
   readonly skipsUsers?: boolean;
+  readonly takesOldUsers?: boolean;
   readonly usersMs?: number;
   /** Called with each feed that is ended. Undefined: feeds stay. */
   readonly onFeed: ((feed: FeedSource) => void) | undefined;

@@ -128,7 +128,7 @@ async function planWish(
   return { ...plan, ...(shared === undefined && { lacksSharedMoment: true }) };
 }
 
-/** Returns the latest moment at which a set is cut. The users of that moment belong to the plan. */
+/** Returns the latest moment at which a set is cut. The layout of that moment belongs to the plan. */
 export function latestMsOf({ sets, momentMs }: ClusterPlan): number {
   return Math.max(momentMs, ...sets.map(({ point }) => point.timeMs ?? 0));
 }

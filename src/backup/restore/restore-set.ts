@@ -27,6 +27,7 @@ import { Damage } from "./damage.ts";
 import { LogPacker } from "./log-packer.ts";
 import { type DirectoryPlace, RestoreDirectory, type RestoredSet } from "./restore-directory.ts";
 import { RestoreError } from "./restore-error.ts";
+import { restoredUsers } from "./restored-users.ts";
 import { WholeFile, writeWhole } from "./whole-file.ts";
 
 /** Objects are read ahead up to about so many bytes, judged by the last one. */
@@ -39,7 +40,9 @@ export interface RestoreTarget extends DirectoryPlace {
   readonly request?: string;
   /** Whether the file USERS is left out. */
   readonly skipsUsers?: boolean;
-  /** The moment whose users are restored; by default that of the point. */
+  /** Whether it gets the users of the restored moment, and not the newest ones. */
+  readonly takesOldUsers?: boolean;
+  /** That moment; by default the point's. */
   readonly usersMs?: number;
   /** Counts only the work of this run. The total is an estimate until the log has been read. May throw. */
   onProgress?(doneBytes: number, totalBytes: number): void;
@@ -99,8 +102,9 @@ class SetFiles {
     const damage = this.#damage;
     const history = await this.#repository.history(point.history);
     const { base, end } = await this.#writeFromNewestGoodBase(directory, history);
-    const { fileSystem, skipsUsers, usersMs } = this.#target;
-    if (skipsUsers !== true) await this.#writeUsers(usersMs ?? point.timeMs ?? end.clockMs);
+    const { fileSystem, skipsUsers, takesOldUsers, usersMs } = this.#target;
+    const momentMs = usersMs ?? point.timeMs ?? end.clockMs;
+    if (skipsUsers !== true) await this.#writeUsers(takesOldUsers ? momentMs : undefined);
     const restored = {
       clockMs: end.clockMs,
       format: end.format,
@@ -228,15 +232,10 @@ class SetFiles {
     }
   }
 
-  async #writeUsers(timeMs: number): Promise<void> {
+  async #writeUsers(atMs: number | undefined): Promise<void> {
     const { fileSystem, directory } = this.#target;
-    const layout = await this.#repository.layoutAt(this.#point.history, timeMs).catch((cause) => {
-      if (!(cause instanceof DamagedObjectError)) throw cause;
-      const advice = "It has the users of that moment: --no-users restores the data without them";
-      throw new RestoreError(`${cause.message}. ${advice}`, { cause });
-    });
-    if (layout?.users !== undefined && layout.users.length > 0)
-      writeUsersFile(fileSystem, directory, { clusterId: "", lines: new Map(layout.users) });
+    const lines = await restoredUsers(this.#repository, this.#point.history, atMs);
+    if (lines.size > 0) writeUsersFile(fileSystem, directory, { clusterId: "", lines });
   }
 
   #tablePath(name: string): string {

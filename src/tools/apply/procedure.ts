@@ -104,6 +104,7 @@ export interface ApplyFlags extends RunFlags {
   readonly history?: string;
   readonly line?: string;
   readonly users?: boolean;
+  readonly oldUsers?: boolean;
   readonly source?: string;
   readonly sourceKey?: string;
   readonly sourceCredentials?: string;

@@ -60,12 +60,13 @@ const valued = (name: string, value: string | undefined) =>
   value === undefined ? [] : [name, value];
 
 /** Returns the options of `dkv restore` that the operator has chosen. */
-function momentWords({ at, beforeFlush, history, line }: ApplyFlags): string[] {
+function momentWords({ at, beforeFlush, history, line, oldUsers }: ApplyFlags): string[] {
   return [
     ...valued("--at", at),
     ...(beforeFlush === true ? ["--before-flush"] : []),
     ...valued("--history", history),
     ...valued("--line", line),
+    ...(oldUsers === true ? ["--old-users"] : []),
   ];
 }
 
@@ -220,7 +221,7 @@ async function chooseRestore(context: Context): Promise<RestorePlan> {
   const options = [
     ...momentWords(flags),
     ...(isRecorded ? ["--history", histories.join(",")] : []),
-    ...((flags.users ?? source === undefined) ? [] : ["--no-users"]),
+    ...((flags.users ?? flags.oldUsers ?? source === undefined) ? [] : ["--no-users"]),
   ];
   const wish = { options, zone: site.system.timeZone() };
   const restore = await rescueOf(context, reader, "before").planRestore(wish, source);
@@ -411,9 +412,13 @@ export const RESTORE_BACKUP: ApplyProcedure = {
     ),
     new Option(
       "--users",
-      "with --restore: also the users of ACL SETUSER (default, except with --source)",
+      "with --restore: also the newest users of ACL SETUSER (default, except with --source)",
     ),
     new Option("--no-users", "with --restore: without them"),
+    new Option(
+      "--old-users",
+      "with --restore: the users of the restored moment, also those that were deleted since",
+    ).conflicts("users"),
     valueOption(
       "--source <place>",
       "with --restore: another cluster's backup-to, as for staging; it is only read",
