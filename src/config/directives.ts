@@ -75,6 +75,10 @@ const NETWORK = {
     default: "",
     help: "Addresses to listen on for HTTP. Empty: those of `bind`.",
   }),
+  "http-values": fixed("network", choice("auto", "yes", "no"), {
+    default: "auto",
+    help: "Serve values under /kv/ on `http-port`. `auto`: unless clients need more than HTTP asks for: a certificate, the Unix socket, TLS without `http-tls`, or an address of `bind` that `http-bind` goes beyond.",
+  }),
   "http-console": fixed("network", choice("auto", "yes", "no"), {
     default: "auto",
     help: "Serve the console, a page for browsers that runs commands, under /console/ on `http-port`. `auto`: unless `port` is 0, or `http-bind` reaches further than `bind`.",

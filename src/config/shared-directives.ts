@@ -21,7 +21,12 @@ const CONNECTIONS = shared("it applies to a program's connections, which may be 
 const MACHINE = ofOneNode("they depend on the memory, disk or processors of the node");
 const PROCESS = ofOneNode("they describe the node's process and its files");
 const NETWORK = ofOneNode("they describe how the node is reached, and with which certificates");
-const PASSWORD = ofOneNode("a password is changed node by node, so that clients keep a way in");
+const PASSWORD = ofOneNode(
+  "SIGHUP reads them node by node, so that clients keep a way in. CONFIG SET stores `requirepass` with the users of the cluster, and refuses the others",
+);
+const ADMISSION = ofOneNode(
+  "they decide which clients may connect, so in a cluster CONFIG SET refuses to change them",
+);
 const PLACE = ofOneNode(
   "they give the node its own part in the set, such as a distant replica with stale reads",
 );
@@ -148,9 +153,10 @@ export const SCOPES: Readonly<Record<DirectiveName, Scope>> = {
   "multiplexing-api": NETWORK,
   "http-port": NETWORK,
   "http-bind": NETWORK,
+  "http-values": NETWORK,
   "http-console": NETWORK,
   "http-tls": NETWORK,
-  "protected-mode": NETWORK,
+  "protected-mode": ADMISSION,
   "peer-port": NETWORK,
   "sentinel-port": NETWORK,
   "sentinel-tls": NETWORK,
@@ -161,10 +167,10 @@ export const SCOPES: Readonly<Record<DirectiveName, Scope>> = {
   "tls-client-cert-file": NETWORK,
   "tls-client-key-file": NETWORK,
   "tls-client-key-file-pass": NETWORK,
-  "tls-ca-cert-file": NETWORK,
-  "tls-ca-cert-dir": NETWORK,
-  "tls-auth-clients": NETWORK,
-  "tls-auth-clients-user": NETWORK,
+  "tls-ca-cert-file": ADMISSION,
+  "tls-ca-cert-dir": ADMISSION,
+  "tls-auth-clients": ADMISSION,
+  "tls-auth-clients-user": ADMISSION,
   "tls-protocols": NETWORK,
   "tls-ciphers": NETWORK,
   "tls-prefer-server-ciphers": NETWORK,
@@ -246,6 +252,10 @@ export const SCOPES: Readonly<Record<DirectiveName, Scope>> = {
 
 export const SHARED_DIRECTIVES: ReadonlySet<DirectiveName> = new Set(
   DIRECTIVE_NAMES.filter((name) => SCOPES[name].isShared),
+);
+
+export const ADMISSION_DIRECTIVES: ReadonlySet<string> = new Set(
+  DIRECTIVE_NAMES.filter((name) => SCOPES[name] === ADMISSION),
 );
 
 /** A gateway takes these from the primary. */

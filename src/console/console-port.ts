@@ -1,8 +1,8 @@
 /** Opens the HTTP port with the console on it. Most of the console is loaded only at its first request. */
 import { HttpPort, type HttpPortOptions } from "../http/http-port.ts";
+import { whyConsoleIsOff } from "../http/switches.ts";
 import type { ConsoleRoutes } from "./api/call.ts";
 import { watchCluster } from "./api/overview.ts";
-import { whyConsoleIsOff } from "./switch.ts";
 import type { WebConsole } from "./web-console.ts";
 
 export interface ConsolePortOptions extends HttpPortOptions {

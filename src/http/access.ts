@@ -1,15 +1,19 @@
 /**
  * Access to the HTTP port follows the rules of the port for RESP. User and password come as `Authorization: Basic`; an empty
  * name stands for `default`. While that user needs no password, protected mode refuses requests from other machines.
+ *
+ * /metrics and /cluster show no keys or values, and scrapers rarely have certificates. So a password stands in for a certificate or
+ * the Unix socket there. Nothing does for values and the console (switches.ts).
  */
 
 import { acceptedSecrets } from "../base/secrets.ts";
 import type { Config } from "../config/config.ts";
 import { isPasswordAccepted, NO_AUTH, WRONG_PASSWORD } from "../execution/access/authentication.ts";
 import { DEFAULT_USER, NO_USER, type User } from "../execution/access/user.ts";
-import { UNCONFIRMED, type Users } from "../execution/access/users.ts";
+import type { Users } from "../execution/access/users.ts";
 import type { ServerContext } from "../execution/handler.ts";
 import { commandNamed } from "../execution/table/command-table.ts";
+import { clientTermsOf, TERMS_TEXT } from "../server/ports/client-terms.ts";
 import { isLoopback, PROTECTED_MODE_REPLY } from "../server/ports/network.ts";
 import { textResponse } from "./text-response.ts";
 
@@ -65,7 +69,7 @@ export function userOf(
   remoteAddress: string,
 ): User | Response {
   if (users.isProtected && !isLoopback(remoteAddress)) return textResponse(403, PROTECTED);
-  if (!users.lease.isCurrent) return textResponse(503, UNCONFIRMED);
+  if (!users.lease.isCurrent || users.isBarred) return textResponse(503, users.unconfirmed);
   const header = headers.get("authorization");
   const login = header === null ? undefined : loginOf(header);
   // A name that is no user's may be meant for a proxy. It changes nothing while `default` is open.
@@ -97,23 +101,36 @@ export function refuseWhileLoading(
   return textResponse(401, header === null ? NO_AUTH : WRONG_PASSWORD, CHALLENGE);
 }
 
-/** Returns the error for a user that may not run the command, and counts the refusal. */
+/** Returns true if the user may run the command, such as `cluster|nodes`, and `rename-command` does not hide it. */
+export function mayUse({ commandNames }: ServerContext, user: User, command: string): boolean {
+  const spec = commandNamed(command)!;
+  return user.mayCall(spec) && commandNames.hasOwnName(spec);
+}
+
+/** Returns the error unless mayUse(), and counts the refusal of a user. */
 export function whyNoRight(
-  { statistics }: ServerContext,
+  context: ServerContext,
   user: User,
   command: string,
 ): string | undefined {
-  if (user.mayCall(commandNamed(command)!)) return undefined;
-  statistics.denied.command++;
+  if (mayUse(context, user, command)) return undefined;
+  if (user.mayCall(commandNamed(command)!))
+    return `DENIED this needs the command '${command}', which rename-command hides: remove that line, and restrict the command by users`;
+  context.statistics.denied.command++;
   return `NOPERM this user has no permissions to run the '${command}' command`;
 }
 
-/** Returns the response that refuses a page, unless the user may run the command that shows the same. */
+/** Returns the response that refuses a page, unless the caller may run the command that shows the same. */
 export function refusePage(
   context: ServerContext,
   user: User,
   command: string,
 ): Response | undefined {
+  const terms = clientTermsOf(context.config);
+  if ((terms === "certificate" || terms === "socket") && user.rules.hasNoPassword) {
+    const advice = `log in as a user that has a password and the rule +${command}`;
+    return textResponse(403, `DENIED ${TERMS_TEXT[terms]}, and HTTP has no such check: ${advice}`);
+  }
   const error = whyNoRight(context, user, command);
   return error === undefined ? undefined : textResponse(403, error);
 }

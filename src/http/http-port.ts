@@ -33,6 +33,7 @@ import { decodeKey, serveKv } from "./kv-interface.ts";
 import { LOADING_TEXT, Metrics } from "./metrics/metrics.ts";
 import { GUARD_HEADERS, refuseOtherSite } from "./other-sites.ts";
 import { whyNotReady } from "./readiness.ts";
+import { whyValuesAreOff } from "./switches.ts";
 import { errorResponse, STOPPING, textResponse } from "./text-response.ts";
 import type { Caller } from "./wire/http-connection.ts";
 import { HttpListener } from "./wire/http-listener.ts";
@@ -74,7 +75,8 @@ const DRAIN_MS_MAX = 5000;
 const DRAIN_POLL_MS = 5;
 const KV_PREFIX = "/kv/";
 const CONSOLE_PREFIX = "/console/";
-const PAGES: ReadonlySet<string> = new Set(["/", "/metrics", "/cluster"]);
+const PAGES = ["/", "/metrics", "/cluster"];
+const PROBES = ["/livez", "/readyz", "/healthz"];
 const LOADING = "LOADING dkv is loading the dataset in memory";
 const INDEX = `/metrics   /cluster   /kv/<key>   /livez   /readyz`;
 
@@ -159,22 +161,29 @@ export class HttpPort {
   }
 
   #answer(path: string, request: Request, caller: Caller): Response | Promise<Response> {
-    const probe = this.#probe(path);
-    if (probe !== undefined) return probe;
+    if (PROBES.includes(path)) return this.#probe(path);
     if (path.startsWith(CONSOLE_PREFIX)) return this.#serveConsole(path, request, caller);
     // The address is relative, since a proxy may have a prefix. With `auto` the page says why the console is off.
     if (leadsToConsole(path, request) && this.#options.config.get("http-console") !== "no")
       return textResponse(302, CONSOLE_PREFIX, { location: "console/", vary: "accept" });
+    const whyOff = path.startsWith(KV_PREFIX) ? whyValuesAreOff(this.#options.config) : undefined;
+    return whyOff === undefined
+      ? this.#answerUser(path, request, caller)
+      : textResponse(403, whyOff);
+  }
+
+  /** Answers the paths that need a user. */
+  #answerUser(path: string, request: Request, caller: Caller): Response | Promise<Response> {
     const server = this.#server;
     const waiting = this.#waitForUsers();
-    if (waiting !== undefined) return waiting.then(() => this.#answer(path, request, caller));
+    if (waiting !== undefined) return waiting.then(() => this.#answerUser(path, request, caller));
     const user =
       server === undefined
         ? (refuseWhileLoading(this.#options.config, request.headers, caller.address) ?? NO_USER)
         : userOf(server.context, request.headers, caller.address);
     if (user instanceof Response) return user;
     const isValue = path.startsWith(KV_PREFIX);
-    if (!isValue && !PAGES.has(path))
+    if (!isValue && !PAGES.includes(path))
       return textResponse(404, `ERR no such page. Use one of: ${INDEX}`);
     if (!isValue && request.method !== "GET" && request.method !== "HEAD")
       return textResponse(405, "ERR use GET or HEAD", { allow: "GET, HEAD" });
@@ -227,14 +236,13 @@ export class HttpPort {
     if (context.store.feeds.sources.isLoading) return "loading";
     if (context.store.housekeeping.health.state === "stalled")
       return "the disk is stalled: a read, write or sync does not return";
+    if (context.users.isBarred) return context.users.unconfirmed.replace(/^ERR /, "");
     if (context.users.lease.isCurrent || context.cluster?.isGateway) return whyNotReady(context);
     return context.cluster?.topology.isLost ? CLUSTER_LOST : "this node cannot confirm its users";
   }
 
-  #probe(path: string): Response | undefined {
-    if (path === "/livez") return textResponse(200, "ok");
-    if (path !== "/readyz" && path !== "/healthz") return undefined;
-    const reason = this.#whyNotReady();
+  #probe(path: string): Response {
+    const reason = path === "/livez" ? undefined : this.#whyNotReady();
     return reason === undefined ? textResponse(200, "ok") : textResponse(503, reason);
   }
 

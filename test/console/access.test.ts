@@ -2,7 +2,7 @@ import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { connect } from "node:net";
 import { text } from "node:stream/consumers";
 import { Config } from "../../src/config/config.ts";
-import { whyConsoleIsOff } from "../../src/console/switch.ts";
+import { whyConsoleIsOff } from "../../src/http/switches.ts";
 import { HttpServer } from "../http/http-server.ts";
 import { until } from "../support/dkv-cluster.ts";
 import { ConsoleCalls, errorWith, openHttpPort } from "./calls.ts";

@@ -46,8 +46,12 @@ const info = async (field: string) =>
   new RegExp(`^${field}:(.*)\r$`, "m").exec(`${await ask("INFO")}`)![1];
 const untilAlone = () =>
   until("all other clients have gone", async () => (await info("connected_clients")) === "1");
-const https = (path: string) =>
-  fetch(`https://127.0.0.1:${httpPort}${path}`, { tls: { ca: authority.cert }, keepalive: false });
+const https = (path: string, login: string) =>
+  fetch(`https://127.0.0.1:${httpPort}${path}`, {
+    tls: { ca: authority.cert },
+    keepalive: false,
+    headers: { authorization: `Basic ${btoa(login)}` },
+  });
 
 /** Writes a new certificate into the server's files. */
 function renew(): TestCertificate {
@@ -314,7 +318,8 @@ describe("a new certificate", () => {
     isLoading = false;
     await loads;
     expect((await visit(httpPort, TLS, "GET /livez HTTP/1.0\r\n")).serial).toBe(next.serial);
-    expect(await (await https("/metrics")).text()).toContain(
+    await ask("ACL", "SETUSER", "scraper", "on", ">word", "+info");
+    expect(await (await https("/metrics", "scraper:word")).text()).toContain(
       `dkv_tls_certificate_end_timestamp_seconds{use="server"} ${next.endMs / 1000}\n`,
     );
   });

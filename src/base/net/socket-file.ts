@@ -9,7 +9,15 @@ export function removeOldSocket(path: string): void {
   fs.unlinkSync(path);
 }
 
-/** `mode` 0 leaves what the process's umask gives. */
-export function setSocketMode(path: string, mode: number): void {
-  if (mode !== 0) fs.chmodSync(path, mode);
+/** Calls `listen`, which makes the file. No other user can connect before it has its `mode`. 0 leaves what the umask gives. */
+export function makeSocketFile<T>(path: string, mode: number, listen: (path: string) => T): T {
+  if (mode === 0) return listen(path);
+  const before = process.umask(0o077);
+  try {
+    const listener = listen(path);
+    fs.chmodSync(path, mode);
+    return listener;
+  } finally {
+    process.umask(before);
+  }
 }

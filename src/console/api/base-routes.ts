@@ -3,7 +3,7 @@ import { z } from "zod";
 import { nodesOf, type TopologyNode } from "../../cluster/topology.ts";
 import { DKV_VERSION } from "../../commands/shared/version.ts";
 import type { ServerContext } from "../../execution/handler.ts";
-import { commandNamed } from "../../execution/table/command-table.ts";
+import { mayUse } from "../../http/access.ts";
 import type { ConsoleNode, ConsoleReply, ConsoleSession } from "./answers.ts";
 import { bodyOf, type ConsoleCall } from "./call.ts";
 import { RUN_MS_MAX } from "./command-runner.ts";
@@ -76,7 +76,7 @@ export function session({ context, user, hasDemo }: ConsoleCall): ConsoleSession
 
 /** A user without the right for CLUSTER NODES gets only this node. */
 export function nodes({ context, user }: ConsoleCall): ConsoleNode[] {
-  const seesAll = user.mayCall(commandNamed("cluster|nodes")!);
+  const seesAll = mayUse(context, user, "cluster|nodes");
   return allNodes(context).filter(({ id }) => seesAll || id === ownId(context));
 }
 

@@ -6,6 +6,7 @@
  */
 import { z } from "zod";
 import { commandNamed } from "../../execution/table/command-table.ts";
+import { mayUse } from "../../http/access.ts";
 import type { ConsoleReply } from "./answers.ts";
 import { bytes, session } from "./base-routes.ts";
 import { bodyOf, type ConsoleCall, ConsoleError, requireRight } from "./call.ts";
@@ -30,10 +31,8 @@ const walkQuestion = scanQuestion
   .extend({ pattern: bytes });
 const sizesQuestion = walkQuestion.extend({ isForDeletion: z.boolean().optional() });
 
-/** A command that `rename-command` hides counts as forbidden. */
 function hasRight({ context, user }: ConsoleCall, name: string): boolean {
-  const isKnown = context.commandNames.restore(requestOf(name.split("|"))) !== undefined;
-  return isKnown && user.mayCall(commandNamed(name)!);
+  return mayUse(context, user, name);
 }
 
 /** Asks before a command is sent, since a refusal for each key would flood ACL LOG. */

@@ -12,7 +12,6 @@ import { nodesOf, type Topology } from "../../cluster/topology.ts";
 import { summaryFields } from "../../commands/admin/info/summary.ts";
 import { sectionText } from "../../commands/admin/info/text.ts";
 import type { ServerContext } from "../../execution/handler.ts";
-import { commandNamed } from "../../execution/table/command-table.ts";
 import { findingsOf } from "../../health/findings.ts";
 import {
   type Observation,
@@ -20,6 +19,7 @@ import {
   type ObservedSet,
   withAnswers,
 } from "../../health/observation.ts";
+import { mayUse } from "../../http/access.ts";
 import { ownIdOf, placementAt } from "../../http/placed-nodes.ts";
 import type { ConsoleCall } from "./call.ts";
 import type {
@@ -134,10 +134,8 @@ function movesOf(call: ConsoleCall, { survey, planned }: Watch, topology: Topolo
   };
 }
 
-/** A command that `rename-command` hides stays hidden. */
 function may({ user, context }: ConsoleCall, command: Right): boolean {
-  const spec = commandNamed(command)!;
-  return user.mayCall(spec) && context.commandNames.hasOwnName(spec);
+  return mayUse(context, user, command);
 }
 
 function coordinationOf({ cluster }: ServerContext): Overview["coordination"] {

@@ -1,7 +1,7 @@
 /** Opens the listening sockets for `bind` and `unixsocket`, and tells local addresses from others. */
 import type { Socket } from "bun";
 import { StartupError } from "../../base/errors.ts";
-import { removeOldSocket, setSocketMode } from "../../base/net/socket-file.ts";
+import { makeSocketFile, removeOldSocket } from "../../base/net/socket-file.ts";
 
 export const PROTECTED_MODE_REPLY: Buffer = Buffer.from(
   "-DENIED dkv is running in protected mode because protected mode is enabled and no password is set for the default user. " +
@@ -78,9 +78,7 @@ function adviceFor(code: string): string {
 export function listenOnSocket<T>(path: string, mode: number, listen: (path: string) => T): T {
   try {
     removeOldSocket(path);
-    const listener = listen(path);
-    setSocketMode(path, mode);
-    return listener;
+    return makeSocketFile(path, mode, listen);
   } catch (cause) {
     const { code, message } = cause as NodeJS.ErrnoException;
     const reason = code === undefined ? message : `${message} (${code})`;

@@ -75,6 +75,7 @@ export class NodeSentinel {
       tls: options.tls,
       admission: server.admission,
       users: server.context.users,
+      commandNames: server.context.commandNames,
       followers: server.context.cluster!.sentinelFollowers,
       monitored: () => this.#view.refresh(),
       failOver: (set) => failover.begin(set),

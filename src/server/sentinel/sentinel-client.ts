@@ -3,7 +3,11 @@
 import type { PortContext } from "../../commands/connection/any-port.ts";
 import type { User } from "../../execution/access/user.ts";
 import type { Users } from "../../execution/access/users.ts";
+import { commandNamed } from "../../execution/table/command-table.ts";
 import type { MonitoredSet } from "./sentinel-view.ts";
+
+/** The command of the data port whose rules hold for SENTINEL FAILOVER. */
+export const CLUSTER_FAILOVER = commandNamed("cluster|failover")!;
 
 export interface SentinelClient {
   readonly id: number;
@@ -11,7 +15,7 @@ export interface SentinelClient {
   /** Whether the client has named a library other than StackExchange.Redis, which mostly names none at this port. */
   hasOtherLibrary: boolean;
   isAuthenticated: boolean;
-  /** The user of the cluster that the client has logged in as; undefined for the port's own `default`, which may do everything. */
+  /** The user of the cluster that the client has logged in as; undefined for the port's own `default`. */
   user: User | undefined;
   /** Whether the connection closes once all replies have been sent. No more commands run. */
   isClosing: boolean;
@@ -29,7 +33,9 @@ export interface SentinelService {
   /** Empty: none. */
   readonly passwords: readonly string[];
   /** The users of the data port. Their `default` does not apply here. */
-  readonly users: Pick<Users, "authenticate" | "named" | "lease">;
+  readonly users: Pick<Users, "authenticate" | "named" | "lease" | "newcomer">;
+  /** The error for SENTINEL FAILOVER of any client; undefined if that depends on the login. */
+  readonly whyNoFailover: string | undefined;
   readonly redisVersion: string;
   readonly uptimeMs: number;
   readonly clientCount: number;

@@ -4,17 +4,23 @@
  */
 
 import { addressOf } from "../../base/text/typed-words.ts";
+import { NO_USER } from "../../execution/access/user.ts";
 import { UNCONFIRMED } from "../../execution/access/users.ts";
-import { COMMANDS } from "../../execution/table/command-table.ts";
 import type { ReplyWriter } from "../../resp/reply-writer.ts";
 import { replyHelpLines } from "./connection-commands.ts";
-import type { SentinelCommand, SentinelCommands, SentinelContext } from "./sentinel-client.ts";
+import {
+  CLUSTER_FAILOVER,
+  type SentinelCommand,
+  type SentinelCommands,
+  type SentinelContext,
+} from "./sentinel-client.ts";
 import type { MonitoredSet, SentinelInstance } from "./sentinel-view.ts";
 
 const NO_SUCH_MASTER = "ERR No such master with that name";
 const NO_RIGHT =
   "NOPERM this user has no permissions to run the 'sentinel|failover' command: it needs the rule +cluster|failover";
-const CLUSTER_FAILOVER = COMMANDS.find(({ name }) => name === "cluster|failover")!;
+const NO_LOGIN =
+  "NOPERM a failover needs a login, as at the data port: log in as a user with the rule +cluster|failover, or set sentinel-password";
 const HELP = [
   "SENTINEL <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
   "CKQUORUM <master-name>",
@@ -150,11 +156,17 @@ function checkQuorum({ reply }: SentinelContext, set: MonitoredSet): void {
   else reply.simple(`OK ${count} Quorum and failover authorization can be reached`);
 }
 
-/** Returns the error for a user of the cluster that may not begin a handover at the data port either. */
-function denialOfFailover({ service, client: { user } }: SentinelContext): string | undefined {
-  if (user === undefined) return undefined;
-  if (!service.users.lease.isCurrent) return UNCONFIRMED;
-  return user.mayCall(CLUSTER_FAILOVER) ? undefined : NO_RIGHT;
+/** Returns the error for a client that could not begin a handover at the data port either. The port's own password is a login. */
+function denialOfFailover({ service, client }: SentinelContext): string | undefined {
+  const { users, passwords, whyNoFailover } = service;
+  if (whyNoFailover !== undefined) return whyNoFailover;
+  if (client.user === undefined && passwords.length > 0) return undefined;
+  if (!users.lease.isCurrent) return UNCONFIRMED;
+  if (client.user !== undefined)
+    return client.user.mayCall(CLUSTER_FAILOVER) ? undefined : NO_RIGHT;
+  return users.newcomer !== NO_USER && users.newcomer.mayCall(CLUSTER_FAILOVER)
+    ? undefined
+    : NO_LOGIN;
 }
 
 async function failOver(context: SentinelContext, set: MonitoredSet): Promise<void> {

@@ -13,11 +13,13 @@ import { redisVersion } from "../../base/redis-version.ts";
 import { acceptedSecrets } from "../../base/secrets.ts";
 import type { Config } from "../../config/config.ts";
 import type { SentinelFollowers } from "../../execution/shown-role.ts";
+import type { CommandNames } from "../../execution/table/command-names.ts";
 import { type ConnectionAdmission, MAX_CLIENTS_REPLY } from "../ports/admission.ts";
+import { clientTermsOf, TERMS_TEXT } from "../ports/client-terms.ts";
 import { isLoopback, listenOnAll, type TcpPlace, tuneSocket } from "../ports/network.ts";
 import { TlsListener } from "../ports/tls-listener.ts";
 import type { TlsSocket } from "../ports/tls-socket.ts";
-import type { SentinelService } from "./sentinel-client.ts";
+import { CLUSTER_FAILOVER, type SentinelService } from "./sentinel-client.ts";
 import { SentinelSession, type SentinelSessionHost } from "./sentinel-session.ts";
 import type { SentinelEvent } from "./sentinel-view.ts";
 
@@ -28,6 +30,8 @@ const PROTECTED_REPLY = Buffer.from(
     "In this mode connections are only accepted from the loopback interface. " +
     "If you want to connect from external computers, set sentinel-password, or turn protected mode off with protected-mode no.\r\n",
 );
+const HIDDEN_FAILOVER =
+  "DENIED rename-command hides CLUSTER FAILOVER: send it to a replica under its new name, or remove that line";
 
 export interface SentinelPortOptions
   extends Pick<SentinelService, "nodeId" | "users" | "monitored" | "failOver"> {
@@ -35,6 +39,7 @@ export interface SentinelPortOptions
   readonly clock: Clock;
   readonly logger: Logger;
   readonly followers: SentinelFollowers;
+  readonly commandNames: Pick<CommandNames, "hasOwnName">;
   /** Needed for `sentinel-tls yes`. */
   readonly tls?: TlsCredentials | undefined;
   /** Shares the files for connections with the port for data. */
@@ -94,7 +99,7 @@ export class SentinelPort {
   }
 
   #service(): SentinelService {
-    const { config, clock, nodeId, users, monitored, failOver } = this.#options;
+    const { config, clock, nodeId, users, commandNames, monitored, failOver } = this.#options;
     const startedMs = clock.monotonicMs();
     const sessions = this.#sessions;
     return {
@@ -104,6 +109,12 @@ export class SentinelPort {
         return acceptedSecrets(config, "sentinel-password");
       },
       users,
+      get whyNoFailover() {
+        const terms = clientTermsOf(config);
+        if (terms !== "none" && (terms === "socket" || !config.get("sentinel-tls")))
+          return `DENIED ${TERMS_TEXT[terms]}, and this port has no such check: send CLUSTER FAILOVER to a replica`;
+        return commandNames.hasOwnName(CLUSTER_FAILOVER) ? undefined : HIDDEN_FAILOVER;
+      },
       get redisVersion() {
         return redisVersion(config);
       },

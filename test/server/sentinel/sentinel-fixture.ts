@@ -9,6 +9,7 @@ import { type NodeHealth, Topology, type TopologyNode } from "../../../src/clust
 import { Config } from "../../../src/config/config.ts";
 import { Users } from "../../../src/execution/access/users.ts";
 import { SentinelFollowers } from "../../../src/execution/shown-role.ts";
+import { CommandNames } from "../../../src/execution/table/command-names.ts";
 import { SentinelPort } from "../../../src/server/sentinel/sentinel-port.ts";
 import { type SentinelEvent, SentinelView } from "../../../src/server/sentinel/sentinel-view.ts";
 import { freePort } from "../../support/ports.ts";
@@ -76,6 +77,7 @@ export class SentinelFixture {
         ?.credentials,
       admission: { takeFile: () => this.#takeFile(), returnFile: () => this.files++ },
       users: this.users,
+      commandNames: new CommandNames(this.config.renamedCommands),
       followers: this.followers,
       monitored: () => this.view.refresh(),
       failOver: () => this.failOver(),
