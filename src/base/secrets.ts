@@ -15,7 +15,7 @@ type FirstSecret = (typeof FIRST_SECRETS)[number];
 export const SECRET_NAMES = FIRST_SECRETS.flatMap((name) => [name, `${name}-also` as const]);
 export type SecretName = (typeof SECRET_NAMES)[number];
 
-interface SecretSettings {
+export interface SecretSettings {
   get(name: SecretName | "cluster-secret-file"): string;
 }
 

@@ -348,9 +348,12 @@ export class Config {
 
   /**
    * CONFIG SET: all of them, or none and the error's text; a value that is undefined is no text. Listeners run after all
-   * values are in place.
+   * values are in place. `beforeSet` gets the directives whose values will change, once all are parsed. It may throw.
    */
-  set(pairs: readonly (readonly [name: string, value: string | undefined])[]): string | undefined {
+  set(
+    pairs: readonly (readonly [name: string, value: string | undefined])[],
+    beforeSet?: (changed: readonly string[]) => void,
+  ): string | undefined {
     const error = this.#refusalOfNames(pairs.map(([name]) => name));
     if (error !== undefined) return error;
     const planned = new Map<Slot, unknown>();
@@ -359,6 +362,8 @@ export class Config {
         value === undefined ? "argument must be UTF-8" : this.#plan(name, value, planned);
       if (problem !== undefined) return setFailed(name.toLowerCase(), problem);
     }
+    const changes = [...planned].filter(([slot, value]) => !Bun.deepEquals(slot.value, value));
+    beforeSet?.(changes.map(([{ entry }]) => entry.name));
     const refused = this.#refusalOfValues(planned);
     if (refused !== undefined) return refused;
     for (const [slot, value] of planned) {

@@ -120,7 +120,7 @@ const WITHOUT_CELLS: Readonly<Record<string, RegExp>> = {
   "it is verified, and lasts only for one operation":
     /^(checkpoint\/.*|INSTALL|FOUNDER|LEFT|IMPORTING|RESTORING|RESTORED_SET|dkv-backup-state\/.*)$/,
   "it only tells where the data has come from or gone to": /^(IMPORTED|RESTORED|EXPORTED)$/,
-  "a corrupt one counts as none, and is written again": /^BACKUP$/,
+  "a corrupt one counts as none, and is written again": /^(BACKUP|USERS\.configured)$/,
 };
 
 const nameOf = (path: string) => path.replace(/^\/data\//, "");

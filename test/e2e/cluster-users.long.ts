@@ -62,7 +62,7 @@ describe.skipIf(why !== "")("the users of a cluster", () => {
   afterAll(() => cluster.stop());
 
   test(
-    "are those of the server whose directory has begun it",
+    "are those of the server whose directory has begun it, and those of a node that joins",
     async () => {
       const founder = cluster.prepare();
       founder.launch(["--cluster-enabled", "no"]);
@@ -73,11 +73,10 @@ describe.skipIf(why !== "")("the users of a cluster", () => {
       founder.launch();
       await untilAdmitted("admin");
       cluster.add();
-      cluster.prepare().launch(["--user", "ghost on >of-ghost +@all"]);
+      cluster.prepare().launch(["--user", "joiner on >of-joiner +@all"]);
       await untilAdmitted("admin");
       await cluster.untilServing();
-      expect(await admitting("ghost")).toBe(0);
-      expect(nodes[2]!.output).toContain("the users of this node's configuration have no effect");
+      await untilAdmitted("joiner");
       expect(founder.output).toContain("no zookeeper-auth");
     },
     TEST_MS_MAX,

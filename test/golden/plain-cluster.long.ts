@@ -84,17 +84,6 @@ const EXCEPTIONS: readonly Exception[] = [
       "transactions: transactions in RESP3": /^> EXEC/,
     },
   },
-  {
-    why: "CONFIG SET requirepass changes only the node that gets it",
-    ways: ["behind a balancer"],
-    sections: {
-      "connection: AUTH with a password set": "all",
-      "connection: HELLO's options take effect one after the other, also before one that is wrong":
-        "all",
-      "connection: a password is bytes": "all",
-      "protocol: without authentication: counts and lengths have lower limits": "all",
-    },
-  },
 ];
 
 const FOLDER = join(import.meta.dir, "compat");

@@ -8,15 +8,10 @@ import { StartupError } from "../../base/errors.ts";
 import type { Logger } from "../../base/logger.ts";
 import { FIRST_SECRETS, SECRET_NAMES, type SecretName } from "../../base/secrets.ts";
 import { Config, type ConfigSources, comesFromPipe, isPipe } from "../../config/config.ts";
-import { DEFAULT_USER } from "../../execution/access/user.ts";
-import { passwordRules } from "../../execution/access/user-lines.ts";
 import type { Users } from "../../execution/access/users.ts";
 import { secretOf } from "./cluster-settings.ts";
 
 type Secrets = Record<SecretName, string>;
-
-const NO_EFFECT =
-  "requirepass has no effect, since the user default is stored with other passwords: use ACL SETUSER default";
 
 const secretsIn = (config: Config) =>
   Object.fromEntries(SECRET_NAMES.map((name) => [name, config.get(name)])) as Secrets;
@@ -84,18 +79,8 @@ export class SecretReload {
       throw new StartupError(`${lost} is missing now, and only a restart removes it`);
     const changed = SECRET_NAMES.filter((name) => secrets[name] !== before[name]);
     if (changed.length === 0) return;
-    const former = passwordRules(config);
     config.renew(Object.fromEntries(changed.map((name) => [name, secrets[name]])));
     this.#logger.info({ directives: changed.join(" ") }, "secrets loaded");
-    if (changed.some((name) => name.startsWith("requirepass"))) this.#compareDefault(former);
-  }
-
-  /** Warns if the user default lacks a password that the directives have, or keeps one that they have lost. */
-  #compareDefault(formerRules: readonly string[]): void {
-    const { passwords } = this.#users!.named(DEFAULT_USER)!.rules;
-    const wanted = passwordRules(this.#config);
-    const isWrong = (rule: string) =>
-      rule !== "nopass" && passwords.has(rule.slice(1)) !== wanted.includes(rule);
-    if ([...formerRules, ...wanted].some(isWrong)) this.#logger.warn({}, NO_EFFECT);
+    if (changed.some((name) => name.startsWith("requirepass"))) this.#users!.edits?.onReloaded();
   }
 }

@@ -3,6 +3,8 @@
  *
  *     a server by itself     with aclfile or user lines: in memory, as in Redis. Otherwise in the file USERS
  *     a node of a cluster    in ZooKeeper. A cluster without users takes those of the configuration, or else those of USERS
+ *
+ * edited-users.ts loads later edits of the configuration.
  */
 
 import { sleep } from "../../base/clock.ts";
@@ -15,7 +17,7 @@ import { ClusterUsers, type ClusterUsersOptions } from "../../cluster/users/clus
 import { reconciled } from "../../execution/access/configured-users.ts";
 import { BadRule, parseRules } from "../../execution/access/rules.ts";
 import { DEFAULT_USER, NO_USER } from "../../execution/access/user.ts";
-import { passwordRule, type UserLines } from "../../execution/access/user-lines.ts";
+import { sourcePasswords, type UserLines } from "../../execution/access/user-lines.ts";
 import type { Users } from "../../execution/access/users.ts";
 import { UNUSED_USERS_FILE, USERS_FILE } from "../../store/directory/layout.ts";
 import {
@@ -26,16 +28,17 @@ import {
   UsersFileError,
   writeUsersFile,
 } from "../../store/directory/users-file.ts";
+import { ClusterEdits, isOpenWithoutRequirepass, ServerEdits } from "./edited-users.ts";
 import type { NodeParts } from "./node-parts.ts";
 
 const FILE_UNUSED = `the users of the file ${UNUSED_USERS_FILE} have no effect, since the configuration has aclfile or user lines: remove that file if they are not needed`;
-const OTHER_USERS =
-  "the users of this node's configuration have no effect, since the cluster has stored others: ACL LIST shows those, and ACL LOAD replaces them by the aclfile";
 const OWN_USERS_DROPPED = `the users of the file ${USERS_FILE} are replaced by those of the cluster`;
 const OPEN_DEFAULT =
   "the cluster has stored the user default with nopass, but at this node clients need the password of requirepass: CONFIG SET requirepass stores it for all nodes";
 const OTHER_PASSWORD =
-  "requirepass has no effect, since the cluster has stored the user default with other passwords: remove the directive, or use CONFIG SET requirepass";
+  "requirepass has no effect, since the cluster has stored the user default with other passwords: remove the directive, or give it the present password";
+const STAYS_CLOSED =
+  "ERR the user default would still need the password of requirepass: remove that directive from all nodes first";
 const NO_AUTH =
   "no zookeeper-auth: any process that reaches ZooKeeper can read the hashes of the passwords, and change the users";
 const NO_COPY = `the cluster had users, and this directory has no copy of them, so the user default is off. To let \`dkv cluster recover\` in, restart this node with the file ${USERS_FILE} of another node, or with requirepass`;
@@ -72,6 +75,17 @@ function readOwn({ fileSystem, directory }: Place): StoredUsers | undefined {
   }
 }
 
+/** Throws StartupError if configured users that lack `default` would take the place of a stored one that needs a login. */
+function refuseToOpen({ fileSystem, directory }: Place, users: Users): void {
+  const path = `${directory}/${USERS_FILE}`;
+  if (users.newcomer === NO_USER || users.configuredDigests.has(DEFAULT_USER)) return;
+  if (!fileSystem.exists(path)) return;
+  if (!isOpenWithoutRequirepass(readOwn({ fileSystem, directory })!.lines))
+    throw new StartupError(
+      `${path} gives the user default a login, and aclfile or the user lines would take its place without one: set requirepass, or write a line for default`,
+    );
+}
+
 /** Throws CommandError for rules that only a later version of dkv knows. */
 function withKnownRules<T>(action: () => T): T {
   try {
@@ -100,7 +114,12 @@ export function storeUsersInFile(
   onStored?: (lines: UserLines) => void,
 ): () => boolean {
   const { fileSystem, directory, config } = place;
+  const edits = new ServerEdits(place, users, logger);
+  users.edits = edits;
+  if (users.configured !== undefined) edits.checkConfigured(users.configured);
+  if (users.configured !== undefined || config.userLines.length > 0) edits.note();
   if (users.configured !== undefined) {
+    refuseToOpen(place, users);
     if (setAside(place)) logger.warn({}, FILE_UNUSED);
     return () => false;
   }
@@ -113,14 +132,23 @@ export function storeUsersInFile(
     const problem = `${directory}/${USERS_FILE}: ${error.reply.slice("ERR ".length)}: ${advice}`;
     throw new StartupError(problem, { cause: error });
   }
-  const warn = (message: string) => logger.warn({}, message);
-  users.install(reconciled(config, users.lines, `${directory}/${USERS_FILE}`, warn));
+  if (stored !== undefined) {
+    const lines = edits.applyTo(stored.lines);
+    if (lines !== stored.lines) {
+      stored = { clusterId: "", lines };
+      writeUsersFile(fileSystem, directory, stored);
+    }
+    edits.note();
+    const warn = (message: string) => logger.warn({}, message);
+    users.install(reconciled(config, lines, `${directory}/${USERS_FILE}`, warn));
+  }
   let isInDoubt = false;
   const store = (lines: UserLines): void => {
     if (!isInDoubt && areSameLines(lines, users.lines)) return;
     const refusal = refusalOfSize(lines);
     if (refusal !== undefined) throw new CommandError(refusal);
     try {
+      if (stored === undefined) edits.note();
       isInDoubt = true;
       writeUsersFile(fileSystem, directory, { clusterId: "", lines });
       stored = { clusterId: "", lines };
@@ -140,6 +168,8 @@ export function storeUsersInFile(
 export interface NodeUsersParts extends Place, Omit<ClusterUsersOptions, "install"> {
   readonly config: NodeParts["config"];
   readonly clusterId: string;
+  /** Called when other users or passwords are in effect. */
+  onInstalled?(): void;
   onFatal?(error: Error): void;
 }
 
@@ -149,6 +179,10 @@ export class NodeUsers {
   readonly #cluster: ClusterUsers;
   #users!: Users;
   #hasInstalled = false;
+  /** Whether the directory had no copy of the cluster's users before this start. */
+  #isNew = true;
+  /** Whether the start has read the cluster's users, and loaded the edits. */
+  #hasStarted = false;
   /** The content that the file should have. */
   #copy: StoredUsers | undefined = undefined;
   /** The users as the cluster has stored them. */
@@ -173,13 +207,42 @@ export class NodeUsers {
   /** Waits for the coordinator, or until `lost` shows that it lacks the cluster. Throws StartupError. */
   async start(users: Users, lost = new Promise<void>(() => undefined)): Promise<void> {
     this.#users = users;
-    users.store = { change: (edit) => this.#cluster.change((lines) => edit(this.#protect(lines))) };
+    // They stay in effect at a gateway whose cluster has none.
+    if (this.#parts.isGateway) this.#stored = users.lines;
+    const edits = new ClusterEdits(this.#parts, this.#cluster, users);
+    users.edits = edits;
+    users.store = {
+      change: (edit) =>
+        this.#cluster.change((lines) => this.#checkOpening(edit(this.#protect(lines)))),
+    };
     users.lease = this.held;
     for (const name of ["requirepass", "requirepass-also"] as const)
-      this.#parts.config.onChange(name, () => users.install(this.#protect(this.#stored)));
-    const started = this.#cluster.start(() => users.configured ?? this.#fromFile());
+      this.#parts.config.onChange(name, () => this.#reinstall());
+    const started = this.#cluster
+      .start(() => users.configured ?? this.#fromFile())
+      .then(async () => {
+        if (this.#parts.isGateway) return;
+        await edits.start(this.#isNew);
+        this.#hasStarted = true;
+        if (this.#isNew) this.#writeCopy();
+        this.#compareRequirepass();
+      });
     if (await Promise.race([started.then(() => true), lost.then(() => false)])) return;
-    if (!this.held.hasDocument) this.#guardByFile(started);
+    if (this.held.hasDocument) started.catch(this.#parts.onFatal);
+    else this.#guardByFile(started);
+  }
+
+  /** At a gateway: takes the rules for the nodes' passwords; none if they ask for no password. */
+  inherit(passwords: readonly string[]): void {
+    const inherited = passwords.length === 0 ? undefined : passwords;
+    if (Bun.deepEquals(inherited, this.#users.inherited)) return;
+    this.#users.inherited = inherited;
+    this.#reinstall();
+  }
+
+  #reinstall(): void {
+    this.#users.install(this.#protect(this.#stored));
+    this.#parts.onInstalled?.();
   }
 
   /** Lets the users of the directory decide who may recover the cluster. No data is served by them: they may be out of date. */
@@ -213,43 +276,67 @@ export class NodeUsers {
   /** Returns the users that the directory would have as a server by itself. */
   #fromFile(): UserLines | undefined {
     const { config, directory, logger } = this.#parts;
-    const lines = readOwn(this.#parts)?.lines;
+    const own = readOwn(this.#parts)?.lines;
     const warn = (message: string) => logger.warn({}, message);
-    if (lines === undefined) return undefined;
+    if (own === undefined) return undefined;
     return withKnownRules(() => {
       // No node could take a document with an unknown rule.
-      for (const text of lines.values()) parseRules(text);
-      return reconciled(config, lines, `${directory}/${USERS_FILE}`, warn);
+      for (const text of own.values()) parseRules(text);
+      return reconciled(config, own, `${directory}/${USERS_FILE}`, warn);
     });
   }
 
-  /** Gives a `default` without a password that of this node's `requirepass`. Throws CommandError. */
+  /**
+   * Gives a `default` without a password those of this node's configuration. A password of CONFIG SET does not count: it was stored
+   * for all nodes, and any of them may have removed it since. Throws CommandError.
+   */
   #protect(lines: UserLines): UserLines {
-    const { config } = this.#parts;
-    if (config.get("requirepass") === "") return lines;
-    return withKnownRules(() => reconciled(config, lines, "", () => undefined));
+    const passwords = this.#users.inherited ?? sourcePasswords(this.#parts.config);
+    const text = lines.get(DEFAULT_USER);
+    if (text === undefined || passwords.length === 0) return lines;
+    const rules = withKnownRules(() => parseRules(text));
+    if (!rules.hasNoPassword) return lines;
+    for (const rule of passwords) rules.apply(rule);
+    return new Map(lines).set(DEFAULT_USER, rules.text());
+  }
+
+  /** Throws CommandError for a change that removes the password of `default`, and would not hold at this node. */
+  #checkOpening(lines: UserLines): UserLines {
+    if (this.#protect(lines) !== lines && isOpenWithoutRequirepass(lines))
+      throw new CommandError(STAYS_CLOSED);
+    return lines;
   }
 
   /** Warns if the stored `default` lacks the password of `requirepass`. */
-  #compareRequirepass(lines: UserLines): void {
-    const { config, logger } = this.#parts;
-    const password = passwordRule(config.get("requirepass"));
-    const rules = parseRules(lines.get(DEFAULT_USER) ?? password);
-    if (password === "nopass" || rules.passwords.has(password.slice(1))) return;
-    logger.warn({}, rules.hasNoPassword ? OPEN_DEFAULT : OTHER_PASSWORD);
+  #compareRequirepass(): void {
+    const [password] = sourcePasswords(this.#parts.config);
+    const text = this.#stored.get(DEFAULT_USER);
+    if (password === undefined || text === undefined) return;
+    const { passwords, hasNoPassword } = parseRules(text);
+    if (!passwords.has(password.slice(1)))
+      this.#parts.logger.warn({}, hasNoPassword ? OPEN_DEFAULT : OTHER_PASSWORD);
   }
 
   #install(lines: UserLines, version: number): void {
-    const { fileSystem, directory, clusterId, logger } = this.#parts;
+    const { clusterId } = this.#parts;
     withKnownRules(() => this.#users.install(this.#protect(lines)));
     const isNewDefault = lines.get(DEFAULT_USER) !== this.#stored.get(DEFAULT_USER);
     this.#stored = lines;
     this.#copy = { clusterId, version, lines };
-    if (isNewDefault) this.#compareRequirepass(lines);
+    this.#parts.onInstalled?.();
     if (this.#parts.isGateway) return;
+    if (isNewDefault && this.#hasStarted) this.#compareRequirepass();
+    if (this.#hasStarted && !this.#hasInstalled)
+      queueMicrotask(() => this.#users.edits!.onReloaded());
+    const isCopied = !this.#hasInstalled && this.#compareAtFirst(lines, version);
+    // A directory stays new until its edits are loaded, also if its start is refused.
+    if (!isCopied && (this.#hasStarted || !this.#isNew)) this.#writeCopy();
+  }
+
+  #writeCopy(): void {
+    const { fileSystem, directory, logger } = this.#parts;
     try {
-      if (this.#hasInstalled || !this.#compareAtFirst(lines, version))
-        writeUsersFile(fileSystem, directory, { clusterId, version, lines });
+      if (this.#copy !== undefined) writeUsersFile(fileSystem, directory, this.#copy);
     } catch (error) {
       if (!(error instanceof DiskError)) throw error;
       logger.warn(
@@ -259,21 +346,21 @@ export class NodeUsers {
     }
   }
 
-  /** Warns of users that have no effect. Returns true if the file has the lines and their version already. */
+  /** Warns of users that are replaced. Returns true if the file has the lines and their version already. */
   #compareAtFirst(lines: UserLines, version: number): boolean {
     const { fileSystem, directory, clusterId, logger, config } = this.#parts;
-    const { configured } = this.#users;
     this.#hasInstalled = true;
     if (config.get("zookeeper-auth") === "") logger.warn({}, NO_AUTH);
-    if (configured !== undefined && !areSameLines(configured, lines)) logger.warn({}, OTHER_USERS);
     try {
       const stored = readUsersFile(fileSystem, directory);
       if (stored === undefined) return false;
+      this.#isNew = stored.clusterId !== clusterId;
       const isSame = areSameLines(stored.lines, lines);
-      if (!isSame && stored.clusterId !== clusterId) logger.warn({}, OWN_USERS_DROPPED);
-      return isSame && stored.clusterId === clusterId && stored.version === version;
+      if (!isSame && this.#isNew) logger.warn({}, OWN_USERS_DROPPED);
+      return isSame && !this.#isNew && stored.version === version;
     } catch (error) {
-      if (!(error instanceof UsersFileError)) throw error;
+      if (!(error instanceof UsersFileError || error instanceof DiskError)) throw error;
+      this.#isNew = false;
       logger.warn({ error }, OWN_USERS_DROPPED);
       return false;
     }

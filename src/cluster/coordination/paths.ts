@@ -15,6 +15,7 @@
  *     /given-up/<set id>    the epoch in which an operator has last given up writes of the set (given-up.ts)
  *     /moves/<move id>      slot-move document: one running move
  *     /users                users document: made with the first user, and never removed
+ *     /loaded-users         the configurations of users that the cluster has loaded (users/loaded-users.ts)
  *     /restore              the plan of the restore that has made the cluster, if one has
  *     /recovery             the turn of `dkv cluster recover`, if that has run here (recovery/recover-cluster.ts)
  *     /orphans/<node id>    node document of a node that misses its cluster here; ephemeral
@@ -32,6 +33,7 @@ export const SETS_PATH = "/sets";
 export const MOVES_PATH = "/moves";
 export const GIVEN_UP_PATH = "/given-up";
 export const USERS_PATH = "/users";
+export const LOADED_USERS_PATH = "/loaded-users";
 export const RESTORE_PATH = "/restore";
 export const RECOVERY_PATH = "/recovery";
 export const ORPHANS_PATH = "/orphans";

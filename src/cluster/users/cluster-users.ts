@@ -10,18 +10,16 @@
  */
 import { StartupError } from "../../base/errors.ts";
 import { CommandError } from "../../base/reply-errors.ts";
-import type { StoredLines } from "../../store/directory/users-file.ts";
+import { areSameLines, type StoredLines } from "../../store/directory/users-file.ts";
 import { DocumentError, type UserHolder } from "../coordination/documents.ts";
 import { idsOf, NODES_PATH, USERS_PATH } from "../coordination/paths.ts";
 import { HeldUsers, type HeldUsersOptions } from "./held-users.ts";
 import { FENCE_MS, isOutvoted, LEASE_MS } from "./user-lease.ts";
 import {
-  CONTENDED,
   damageOf,
-  IN_DOUBT,
+  isPassing,
   readFresh,
   removeHolders,
-  UNREACHABLE,
   type UsersEdit,
   type WrittenUsers,
   writeUsers,
@@ -73,6 +71,19 @@ export class ClusterUsers {
     if (written !== undefined) await this.#spread(written);
   }
 
+  /**
+   * Stores an edit of the configuration, and returns false if it changes nothing. The other nodes follow by their watches. It waits
+   * for none and dismisses none, since they may all be starting. Rejects with a CommandError.
+   */
+  async store(edit: (lines: StoredLines) => StoredLines): Promise<boolean> {
+    await this.#options.admitted;
+    const changed = (lines: StoredLines = new Map()) => {
+      const edited = edit(lines);
+      return areSameLines(edited, lines) ? undefined : edited;
+    };
+    return (await this.#write(changed, false)) !== undefined;
+  }
+
   /** REQUIRES: the node admits no more clients. */
   async stop(): Promise<void> {
     this.held.stop();
@@ -95,7 +106,7 @@ export class ClusterUsers {
       if (stored !== undefined) this.held.take(stored.data);
       return true;
     } catch (error) {
-      if (error === UNREACHABLE || error === IN_DOUBT || error === CONTENDED) return false;
+      if (isPassing(error)) return false;
       if (!(error instanceof CommandError || error instanceof DocumentError)) throw error;
       const problem = error instanceof DocumentError ? damageOf(error) : error.reply;
       throw new StartupError(`cannot start with the users: ${problem.replace(/^ERR /, "")}`, {
@@ -104,9 +115,10 @@ export class ClusterUsers {
     }
   }
 
-  async #write(edit: UsersEdit["edit"]): Promise<WrittenUsers | undefined> {
+  async #write(edit: UsersEdit["edit"], dismisses = true): Promise<WrittenUsers | undefined> {
     const { coordinator, clock, topology, port, nodeId } = this.#options;
     const isAbsent = (id: string) =>
+      dismisses &&
       id !== nodeId &&
       !port.isLinked(id) &&
       !topology.value.othersThan(nodeId).some((node) => node.id === id);

@@ -31,7 +31,7 @@ export const UNREACHABLE = new CommandError(
 export const CONTENDED = new CommandError(
   "TRYAGAIN other changes of the users came first: this one is not stored",
 );
-export const IN_DOUBT = new CommandError(
+const IN_DOUBT = new CommandError(
   "UNKNOWN the coordinator has not answered, so the users may have changed: send the command again",
 );
 const DENIED = new CommandError(
@@ -46,6 +46,11 @@ const LOST = new CommandError(
 const TOO_MANY_NODES = new CommandError(
   "ERR the users and the nodes do not fit one document: delete users, or CLUSTER FORGET nodes that are gone",
 );
+
+/** Returns true for an error after which the same write may succeed. */
+export function isPassing(error: unknown): boolean {
+  return error === UNREACHABLE || error === IN_DOUBT || error === CONTENDED;
+}
 
 export interface UsersEdit {
   /** Returns the new users. `lines` is undefined if there is no document; undefined as a result writes nothing. A cluster gets no document for no users. */

@@ -1,6 +1,12 @@
 /** The commands that change users: ACL SETUSER, DELUSER, LOAD and SAVE. */
 import { CommandError } from "../../base/reply-errors.ts";
-import { loadUsers, problemOfName, saveUsers } from "../../execution/access/configured-users.ts";
+import {
+  loadUsers,
+  problemOfName,
+  readLineDigests,
+  saveUsers,
+  writtenDigests,
+} from "../../execution/access/configured-users.ts";
 import { DEFAULT_USER } from "../../execution/access/user.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import type { Request } from "../../resp/request.ts";
@@ -36,9 +42,10 @@ function deleteUsers(context: CommandContext): void {
 }
 
 function load(context: CommandContext): void {
-  const { config, logger } = context.server;
+  const { config, logger, users } = context.server;
   if (config.get("aclfile") === "") throw new CommandError(NO_FILE);
   changeUsers(context, () => loadUsers(config, (message) => logger.warn({}, message)));
+  users.edits?.onWritten(readLineDigests(config));
   context.reply.ok();
 }
 
@@ -47,7 +54,9 @@ function save({ server: { config, users }, reply }: CommandContext): void {
   // Without its line, `default` would lose a password of CONFIG SET at the next start.
   const plain =
     config.get("requirepass") === "" ? [] : [[DEFAULT_USER, users.plainDefault] as const];
-  saveUsers(config, new Map([...plain, ...users.lines]));
+  const lines = new Map([...plain, ...users.lines]);
+  saveUsers(config, lines);
+  users.edits?.onWritten(writtenDigests(lines));
   reply.ok();
 }
 

@@ -7,6 +7,9 @@ import { checkSize, passwordRules, type UserLines } from "../../execution/access
 import type { Client } from "../../execution/client.ts";
 import type { CommandContext, ServerContext } from "../../execution/handler.ts";
 
+const WITH_TLS =
+  "ERR CONFIG SET failed (possibly related to argument 'requirepass') - it is stored with the users: change the tls- directives by another command";
+
 type Edit = (lines: UserLines) => UserLines;
 type Outcome = { readonly before: UserLines } | { readonly error: CommandError };
 
@@ -74,14 +77,28 @@ export function withRules(
   }
 }
 
-/** Called after CONFIG SET of `requirepass`. Gives the password to `default`, if the lines define that user. */
-export function passOnRequirepass(context: CommandContext): void {
+/**
+ * Called before CONFIG SET changes `requirepass`. Stores the password for `default` in a cluster, where all nodes and gateways have
+ * to get it, and wherever the lines define that user. `changed` has all directives that the command changes. Throws CommandError.
+ */
+export function passOnRequirepass(
+  context: CommandContext,
+  password: string,
+  changed: readonly string[],
+): void {
   const { server, client } = context;
   const { lines: before } = server.users;
   const outcomes = outcomesOf(client);
   const place = client.transaction?.place ?? 0;
+  server.users.spare(client);
+  const isStored = server.cluster !== undefined || before.has(DEFAULT_USER);
   // The first run decides: a later command of the transaction may define `default`.
-  if (!outcomes.has(place) && !before.has(DEFAULT_USER)) outcomes.set(place, { before });
-  const words = ["resetpass", ...passwordRules(server.config)];
+  if (!outcomes.has(place) && !isStored) outcomes.set(place, { before });
+  // The files of TLS are read last, and a stored password could not be taken back then.
+  if (!outcomes.has(place) && changed.some((name) => name.startsWith("tls-")))
+    throw new CommandError(WITH_TLS);
+  const get = (name: string) =>
+    name === "requirepass" ? password : server.config.get("requirepass-also");
+  const words = ["resetpass", ...passwordRules({ get })];
   changeUsers(context, (lines) => withRules(server, lines, DEFAULT_USER, words));
 }

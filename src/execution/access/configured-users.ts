@@ -17,6 +17,7 @@ import { areSameLines } from "../../store/directory/users-file.ts";
 import { BAD_SYNTAX, SPACE_OR_NUL } from "./command-rights.ts";
 import { applyRules, BadRule, parseRules, READ, UserRules, WRITE } from "./rules.ts";
 import { DEFAULT_USER } from "./user.ts";
+import { digestOf, type LineDigests } from "./user-edits.ts";
 import { checkSize, passwordRule, passwordRules, type UserLines } from "./user-lines.ts";
 
 const BOTH_SOURCES =
@@ -80,11 +81,16 @@ function repeatsRequirepass(config: Config, rules: UserRules): boolean {
   return rules.isOn && mayDoAll && others.length === 0 && isSame;
 }
 
-function readLine(config: Config, line: Assignment, warn: Warn): [string, UserRules] {
+/** `--user "name on >password"` arrives as one argument. */
+function inWords(line: Assignment): Assignment {
+  const [first = "", ...others] = line.args;
+  const isJoined = others.length === 0 && first.includes(" ");
+  return isJoined ? { ...line, args: first.trim().split(/ +/) } : line;
+}
+
+function readLine(config: Config, given: Assignment, warn: Warn): [string, UserRules] {
+  const line = inWords(given);
   const [name, ...words] = line.args.map(toBytes);
-  // `--user "name on >password"` arrives as one argument.
-  if (name !== undefined && words.length === 0 && name.includes(" "))
-    return readLine(config, { ...line, args: line.args[0]!.trim().split(/ +/) }, warn);
   const fail = (reason: string) => configurationError(line.place, displayLine(line), reason);
   if (name === undefined) throw fail("wrong number of arguments: give a name and its rules");
   try {
@@ -114,6 +120,25 @@ export function readConfiguredUsers(config: Config, warn: Warn): UserLines | und
     const reason = Buffer.from(error.reply.slice("ERR ".length), "latin1").toString();
     throw new StartupError(`Aborting the start because of ACL errors: ${reason}`, { cause: error });
   }
+}
+
+/** Returns the digests of the lines as they are written. Unlike the rules, they do not depend on other directives. */
+export function readLineDigests(config: Config): LineDigests {
+  const digests = (lines: readonly (readonly string[])[]) =>
+    new Map(lines.map(([name = "", ...words]) => [name, digestOf(words)]));
+  if (config.get("aclfile") === "")
+    return digests(config.userLines.map((line) => inWords(line).args.map(toBytes)));
+  try {
+    return digests(readAclFile(fileOf(config, "aclfile").path).map(({ words }) => words.slice(1)));
+  } catch {
+    // loadUsers() reports it.
+    return new Map();
+  }
+}
+
+/** Returns what readLineDigests() gives after the users have been written. */
+export function writtenDigests(lines: UserLines): LineDigests {
+  return new Map([...lines].map(([name, text]) => [name, digestOf([text])]));
 }
 
 /** Returns the users of `aclfile`. Throws a CommandError that names the wrong lines. */
@@ -184,6 +209,17 @@ export function rewriteConfiguration(
     );
   const isSame = areSameLines(lines, own);
   return config.rewrite() ?? undoneBy(isSame && outdated.length === 0 ? undefined : outside);
+}
+
+/** Returns the digests of the `user` lines that a successful rewriteConfiguration() has written; undefined if it writes none. */
+export function rewrittenUsers(
+  config: Config,
+  configured: UserLines | undefined,
+  lines: UserLines,
+): LineDigests | undefined {
+  const isInFile = config.userLines.every(({ source }) => source === "file");
+  const isWritten = config.get("aclfile") === "" && configured !== undefined && isInFile;
+  return isWritten ? writtenDigests(lines) : undefined;
 }
 
 function undoneBy(line: Assignment | undefined): string | undefined {

@@ -1,8 +1,8 @@
 /** The users as text: the form in which they are stored, and in which files have them. */
 import { toBytes } from "../../base/bytes/byte-text.ts";
 import { CommandError } from "../../base/reply-errors.ts";
-import { acceptedSecrets } from "../../base/secrets.ts";
-import type { ConfigValues } from "../../config/directives.ts";
+import { acceptedSecrets, type SecretSettings } from "../../base/secrets.ts";
+import type { Config } from "../../config/config.ts";
 import { hashOf } from "./rules.ts";
 
 /** The rules of each user (rules.ts), by name. Both have one character per byte. */
@@ -16,9 +16,15 @@ export function passwordRule(requirepass: string): string {
 }
 
 /** Returns the rules that give a user the passwords of `requirepass` and `requirepass-also`. */
-export function passwordRules(config: ConfigValues): string[] {
+export function passwordRules(config: SecretSettings): string[] {
   const passwords = acceptedSecrets(config, "requirepass");
   return passwords.length === 0 ? ["nopass"] : passwords.map(passwordRule);
+}
+
+/** Returns the rules for the passwords that the next start would have, whatever CONFIG SET has done. Empty without `requirepass`. */
+export function sourcePasswords(config: Config): string[] {
+  const sources: SecretSettings = { get: (name) => config.getOfSources(name) };
+  return acceptedSecrets(sources, "requirepass").map(passwordRule);
 }
 
 /** Throws CommandError if the users take too much memory. */

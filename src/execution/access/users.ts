@@ -10,8 +10,9 @@ import type { Clock } from "../../base/clock.ts";
 import type { Config } from "../../config/config.ts";
 import type { Client } from "../client.ts";
 import { TOPIC_KINDS } from "../pubsub/topics.ts";
-import { readConfiguredUsers } from "./configured-users.ts";
+import { readConfiguredUsers, readLineDigests } from "./configured-users.ts";
 import { ALL_RIGHTS, DEFAULT_USER, NO_USER, SYSTEM_USER, User } from "./user.ts";
+import type { LineDigests, UserEdits } from "./user-edits.ts";
 import { passwordRules, type UserLines } from "./user-lines.ts";
 
 /** Keeps the users of a server or of a cluster. */
@@ -59,6 +60,11 @@ export class Users {
   readonly #options: UsersOptions;
   /** The users of `aclfile` or of the `user` lines at the start; undefined if there are none. */
   readonly configured: UserLines | undefined;
+  readonly configuredDigests: LineDigests;
+  /** Undefined until the users have their store. */
+  edits: UserEdits | undefined = undefined;
+  /** At a gateway: the rules for the nodes' passwords. They take the place of its own `requirepass`. */
+  inherited: readonly string[] | undefined = undefined;
   /** The first store keeps the users in memory only. */
   store: UserStore = { change: async (edit) => this.install(edit(this.#lines)) };
   lease = NO_LEASE;
@@ -78,6 +84,8 @@ export class Users {
   /** Throws StartupError for a wrong `aclfile` or `user` line. */
   constructor(options: UsersOptions) {
     this.#options = options;
+    // An edit between the two reads then counts at the next start.
+    this.configuredDigests = readLineDigests(options.config);
     this.configured = readConfiguredUsers(options.config, options.warn);
     this.install(this.configured ?? new Map());
     for (const name of ["requirepass", "requirepass-also"] as const)
@@ -99,7 +107,8 @@ export class Users {
 
   /** The text of `default` while the lines do not define it. */
   get plainDefault(): string {
-    return `on ${passwordRules(this.#options.config).join(" ")} ${ALL_RIGHTS}`;
+    const passwords = this.inherited ?? passwordRules(this.#options.config);
+    return `on ${passwords.join(" ")} ${ALL_RIGHTS}`;
   }
 
   /** Puts the lines into effect. Throws BadRule, and changes nothing then. */

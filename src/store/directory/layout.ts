@@ -20,6 +20,7 @@ export const FOUNDER_FILE = "FOUNDER";
 export const DOCUMENTS_FILE = "DOCUMENTS";
 export const USERS_FILE = "USERS";
 export const UNUSED_USERS_FILE = "USERS.unused";
+export const CONFIGURED_USERS_FILE = "USERS.configured";
 export const IMPORTING_FILE = "IMPORTING";
 export const IMPORTED_FILE = "IMPORTED";
 export const EXPORTED_FILE = "EXPORTED";
@@ -69,6 +70,9 @@ const LAYOUT: readonly Entry[] = [
   entry(IDENTITY_FILE, "identity.ts", "format, id, hash seed and slot hash", { part: "store" }),
   entry(`${STAMP_PREFIX}…`, "stamps.ts", "a start needs the same one in `wal/` and `tables/`"),
   entry(USERS_FILE, "users-file.ts", "the users that clients have made; a copy in a cluster", {
+    part: "node",
+  }),
+  entry(CONFIGURED_USERS_FILE, "configured-file.ts", "a start finds edits of the users by it", {
     part: "node",
   }),
   entry(DOCUMENTS_FILE, "kept-documents.ts", "ZooKeeper's documents as last read, for a recovery", {

@@ -4,7 +4,7 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { toBytes } from "../../../src/base/bytes/byte-text.ts";
-import { fingerprintOf } from "../../../src/base/secrets.ts";
+import { fingerprintOf, SECRET_NAMES } from "../../../src/base/secrets.ts";
 import { quoteArgument } from "../../../src/config/quoting.ts";
 import { askAll, type ClusterProcess, DkvCluster, until } from "../../support/dkv-cluster.ts";
 import { askValue, RawConnection } from "../../support/raw-connection.ts";
@@ -88,13 +88,6 @@ test("SIGHUP with a broken file changes nothing, and logs no secret", async () =
   expect(node.output).not.toMatch(/lost-its|too-short|costs/);
 });
 
-test("SIGHUP keeps a password of CONFIG SET while the file has the one of the start", async () => {
-  const node = cluster.nodes[0]!;
-  expect(await ask(node, OLD, "CONFIG", "SET", "requirepass", WRONG)).toBe("OK");
-  await reload(node, `${secrets(OLD)}sentinel-password-also other\n`);
-  expect(await ask(node, WRONG, "CONFIG", "SET", "requirepass", OLD)).toBe("OK");
-});
-
 test("three rounds change passwords and secret, and end no connection", async () => {
   const [first, second] = cluster.nodes as [ClusterProcess, ClusterProcess];
   const client = await RawConnection.open(first.port);
@@ -133,6 +126,50 @@ test("INFO secrets answers only users that may read requirepass, and shows a sto
   expect(await ask(node, NEW, "INFO", "secrets")).toContain("default_user_stored:0");
   expect(await ask(node, NEW, "ACL", "SETUSER", "default", "-flushall")).toBe("OK");
   expect(await ask(node, NEW, "INFO", "secrets")).toContain("default_user_stored:1");
-  await reload(node, `${secrets(NEW)}requirepass other\n`, "requirepass has no effect");
-  expect(await ask(node, NEW, "PING")).toBe("PONG");
+});
+
+const loginsWith = async (password: string) => {
+  const replies = await Promise.all(
+    cluster.nodes.map((node) => node.ask("AUTH", toBytes(password))),
+  );
+  return replies.filter((reply) => reply === "OK").length;
+};
+
+test("CONFIG SET changes requirepass at all nodes, and neither SIGHUP nor a restart takes it back", async () => {
+  const [first, second] = cluster.nodes as [ClusterProcess, ClusterProcess];
+  expect(await ask(first, NEW, "CONFIG", "SET", "requirepass", WRONG)).toBe("OK");
+  expect([await loginsWith(NEW), await loginsWith(WRONG)]).toEqual([0, 2]);
+  await reload(first, `${secrets(NEW)}sentinel-password-also other\n`);
+  await second.stop();
+  launch(second);
+  await untilLinked(second, WRONG);
+  expect([await loginsWith(NEW), await loginsWith(WRONG)]).toEqual([0, 2]);
+});
+
+test("CONFIG SET changes nothing if the change would not hold at all nodes", async () => {
+  const set = (...words: string[]) => ask(cluster.nodes[0]!, WRONG, "CONFIG", "SET", ...words);
+  expect(await set("requirepass", "", "timeout", "77")).toContain(
+    "remove that directive from all nodes",
+  );
+  expect(await set("requirepass", OLD, "timeout", "soon")).toContain("argument 'timeout'");
+  expect(await set("requirepass", OLD, "tls-cert-file", "new.pem")).toContain("by another command");
+  for (const pair of [
+    ["protected-mode", "no"],
+    ["tls-auth-clients", "no"],
+    ["tls-auth-clients-user", "CN"],
+    ["tls-ca-cert-file", "ca.pem"],
+    ["tls-ca-cert-dir", "cas"],
+  ])
+    expect(await set("requirepass", OLD, ...pair)).toContain("restart them one by one");
+  for (const name of SECRET_NAMES.filter((each) => each !== "requirepass"))
+    expect(await set(name, OLD)).toContain("can't set immutable config");
+  expect(await set("protected-mode", "yes")).toBe("OK");
+  expect([await loginsWith(OLD), await loginsWith(WRONG)]).toEqual([0, 2]);
+  expect(await ask(cluster.nodes[0]!, WRONG, "CONFIG", "GET", "timeout")).toBe("timeout,0");
+});
+
+test("SIGHUP at one node gives an edited requirepass to the stored default of all", async () => {
+  await reload(cluster.nodes[0]!, `${secrets(NEW)}requirepass ${quoteArgument(OLD)}\n`);
+  await until("both nodes take it", async () => (await loginsWith(OLD)) === 2);
+  expect([await loginsWith(NEW), await loginsWith(WRONG)]).toEqual([0, 0]);
 });

@@ -4,9 +4,13 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { SecretReload } from "../../../src/app/node/secret-reload.ts";
+import { storeUsersInFile } from "../../../src/app/node/stored-users.ts";
 import { Config } from "../../../src/config/config.ts";
+import { passwordRule } from "../../../src/execution/access/user-lines.ts";
 import { Users } from "../../../src/execution/access/users.ts";
+import { readUsersFile } from "../../../src/store/directory/users-file.ts";
 import { TraceLogger } from "../../sim/cluster/trace-logger.ts";
+import { MemoryFileSystem } from "../../support/memory-file-system.ts";
 import { SimulatedClock } from "../../support/simulated-clock.ts";
 
 const folder = mkdtempSync(join(tmpdir(), "dkv-secrets-"));
@@ -53,12 +57,28 @@ test("SIGHUP keeps a password of CONFIG SET that CONFIG REWRITE could not put ab
   expect([reload(), config.get("requirepass")]).toEqual(["", "set"]);
 });
 
-test("SIGHUP warns if a stored default keeps a dropped password, or lacks an added one", () => {
-  const { users, reload } = start("requirepass old\n");
-  const warning = "use ACL SETUSER default";
-  expect(reload("requirepass old\nrequirepass-also new\n")).not.toContain(warning);
-  users.install(new Map([["default", users.plainDefault]]));
-  expect(reload("requirepass new\nrequirepass-also old\n")).not.toContain(warning);
-  expect(reload("requirepass new\n")).toContain(warning);
-  expect(reload("requirepass new\nrequirepass-also newer\n")).toContain(warning);
+test("SIGHUP takes a stored default through the three rounds, and leaves it a password of ACL SETUSER", async () => {
+  const { config, users, reload } = start("requirepass old\n");
+  const place = { config, fileSystem: new MemoryFileSystem(), directory: "/data" };
+  storeUsersInFile(place, users, new TraceLogger(() => undefined));
+  await users.store.change(
+    () => new Map([["default", `${users.plainDefault} ${passwordRule("extra")}`]]),
+  );
+  const passwordsAfter = async (text: string) => {
+    reload(text);
+    await Promise.resolve();
+    return ["old", "new", "extra"].filter((word) => users.authenticate("default", word));
+  };
+  expect(await passwordsAfter("requirepass old\nrequirepass-also new\n")).toEqual([
+    "old",
+    "new",
+    "extra",
+  ]);
+  expect(await passwordsAfter("requirepass new\nrequirepass-also old\n")).toEqual([
+    "old",
+    "new",
+    "extra",
+  ]);
+  expect(await passwordsAfter("requirepass new\n")).toEqual(["new", "extra"]);
+  expect(readUsersFile(place.fileSystem, "/data")!.lines).toEqual(users.lines);
 });

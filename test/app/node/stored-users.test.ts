@@ -141,9 +141,12 @@ const passwordsOf = (users: Users) =>
 
 test("a node warns that its requirepass has no effect if the cluster has another password", () => {
   const world = new UsersWorld(1, 0);
-  join(world, "first");
-  expect(world.lines.join()).not.toContain("requirepass has no effect");
-  expect(passwordsOf(join(world, "second"))).toEqual(["first"]);
+  const fileSystem = new MemoryFileSystem();
+  const users = startNode(world, fileSystem, "--requirepass", "first");
+  world.settled(users.store.change(() => new Map([["default", `on ${passwordRule("second")}`]])));
+  world.pass(1000);
+  world.lines.length = 0;
+  expect(passwordsOf(startNode(world, fileSystem, "--requirepass", "first"))).toEqual(["second"]);
   expect(world.lines.join()).toContain("with other passwords");
 });
 

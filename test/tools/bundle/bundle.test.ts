@@ -245,7 +245,6 @@ describe.skipIf(whyNoZookeeper() !== "")("cluster check --bundle", () => {
   test("has each node that answers, names the one that is down, and has nothing that was planted", async () => {
     const [first, second, third] = nodes.nodes as [ClusterProcess, ClusterProcess, ClusterProcess];
     await plant(first);
-    await second.ask("CONFIG", "SET", "requirepass", PASSWORD);
     await third.kill();
     await until("the backup has failed", async () =>
       nodes.nodes.some(({ output }) => output.includes("InvalidAccessKeyId")),
