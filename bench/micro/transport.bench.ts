@@ -33,7 +33,7 @@ const LOADS: readonly Load[] = [
 function createTransport(nodeId: string): SocketTransport {
   return new SocketTransport({
     identity: { clusterId: "c".repeat(40), nodeId, incarnation: 1 },
-    secret: Buffer.from("benchmark"),
+    secrets: () => [Buffer.from("benchmark")],
     address: { host: "127.0.0.1", port: 0 },
     clock: new SystemClock(),
     logger: UNLOGGED,

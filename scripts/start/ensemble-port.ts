@@ -25,7 +25,16 @@ import { childrenOf, type TreeDocument } from "../../src/cluster/coordination/me
 import { HOST } from "./ports.ts";
 
 const CHANGE = { create: 1, remove: 2, write: 5, check: 13 } as const;
-const REQUEST = { exists: 3, read: 4, ping: 11, list: 12, multi: 14, close: -11 } as const;
+const REQUEST = {
+  exists: 3,
+  read: 4,
+  access: 6,
+  ping: 11,
+  list: 12,
+  multi: 14,
+  logIn: 100,
+  close: -11,
+} as const;
 const ERROR: Record<ConflictCause, number> = {
   missing: -101,
   version: -103,
@@ -157,7 +166,8 @@ class Connection {
     const xid = fields.int();
     const type = fields.int();
     if (type === REQUEST.multi) this.#reply(xid, 0, ...this.#commit(fields));
-    else if (type === REQUEST.ping) this.#reply(xid, 0);
+    else if (type === REQUEST.ping || type === REQUEST.logIn) this.#reply(xid, 0);
+    else if (type === REQUEST.access) this.#reply(xid, 0, int(0), Buffer.alloc(STAT_BYTES));
     else if (type === REQUEST.close) {
       this.#reply(xid, 0);
       this.#ensemble.endSession(this.#session);

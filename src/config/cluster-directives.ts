@@ -88,11 +88,11 @@ export const CLUSTER = {
   "zookeeper-auth": fixed("cluster", credentials(), {
     default: "",
     isSecret: true,
-    help: "user:password for ZooKeeper's digest scheme. Only this user may read or change the cluster metadata; all nodes need the same. Empty: any process that reaches the ensemble may.",
+    help: "user:password for ZooKeeper's digest scheme. It may read and change the cluster metadata, as the login that follows from cluster-secret may. All nodes need the same.",
   }),
   "zookeeper-tls": fixed("cluster", yesNo(), {
     default: "no",
-    help: "Connect to ZooKeeper with TLS; `zookeeper` then names its secureClientPort. Each server's certificate needs the host that is named there.",
+    help: "Connect to ZooKeeper with TLS; `zookeeper` then names its secureClientPort. Each server's certificate needs the host that is named there. A node with `tls-port` has to set it, unless ZooKeeper is on loopback.",
   }),
   "zookeeper-tls-ca-cert-file": fixed("cluster", text("path"), {
     default: "",
@@ -117,7 +117,11 @@ export const CLUSTER = {
   }),
   "tls-cluster": fixed("cluster", choice("no", "optional", "yes"), {
     default: "no",
-    help: "TLS between nodes, with certificates on both sides; it needs a cluster-secret. `yes`: peer-port has TLS, and no link is in plaintext. `optional`: a step for a running cluster; see docs/tls.md. `yes` also makes MIGRATE use TLS.",
+    help: "TLS between nodes, with certificates on both sides; it needs a cluster-secret. `yes`: peer-port has TLS, and no link is in plaintext. `optional`: a step for a running cluster; see docs/tls.md. A node with `tls-port` that other machines reach has to set it.",
+  }),
+  "tls-migrate": fixed("cluster", choice("auto", "no"), {
+    default: "auto",
+    help: "`auto`: MIGRATE uses TLS with `tls-cluster yes`, as in Redis. `no`: it never does.",
   }),
   "tls-replication": fixed("cluster", yesNo(), {
     default: "no",
@@ -230,12 +234,16 @@ export const CLUSTER = {
   "cluster-secret": fixed("cluster", secret(), {
     default: "",
     isSecret: true,
-    help: `Shared by all nodes, which prove to each other that they know it; at least ${SECRET_CHARACTERS_MIN} characters. Empty: any process that reaches the peer port is taken for a node.`,
+    help: `Shared by all nodes, which prove to each other that they know it; at least ${SECRET_CHARACTERS_MIN} characters. It also protects the metadata in ZooKeeper. Only a cluster on loopback whose clients need no login may have none.`,
   }),
   "cluster-secret-also": fixed("cluster", secret(), {
     default: "",
     isSecret: true,
-    help: "A second secret, which this node accepts but does not dial with. SIGHUP reads both again.",
+    help: "A second secret, which this node accepts, and dials with if a peer refuses the first. SIGHUP reads both again.",
+  }),
+  "cluster-secret-optional": fixed("cluster", yesNo(), {
+    default: "no",
+    help: "`yes`: links without a secret work, too, so any process is taken for a node. It is the step by which a running cluster gets its first secret.",
   }),
   "cluster-secret-file": fixed("cluster", text("path"), {
     default: "",

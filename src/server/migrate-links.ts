@@ -203,7 +203,7 @@ export class MigrateLinkPool implements MigrateLinks {
   /** Throws TlsError. */
   #tlsOptions(): TLSOptions | undefined {
     const { config, clock, tls } = this.#parts;
-    if (config.get("tls-cluster") !== "yes") return undefined;
+    if (config.get("tls-cluster") !== "yes" || config.get("tls-migrate") === "no") return undefined;
     const hasAuthority = tls?.certificates.some(({ use }) => use === "authority") === true;
     return hasAuthority ? tls.forDialling() : diallingTls(config, clock.wallMs());
   }

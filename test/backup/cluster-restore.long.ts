@@ -1,4 +1,5 @@
 /** Clusters of real processes lose all disks and ZooKeeper's data, and come back from their backup: as a server, and as a cluster. */
+
 import { afterEach, expect, test } from "bun:test";
 import { existsSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -8,6 +9,7 @@ import {
   ClusterProcess,
   DkvCluster,
   type DkvClusterOptions,
+  runWithSecret,
   until,
 } from "../support/dkv-cluster.ts";
 import { DKV } from "../support/dkv-program.ts";
@@ -61,7 +63,7 @@ class Site {
 
   /** Returns what the command has printed. */
   async restore(...words: string[]): Promise<string> {
-    const { status, stdout, stderr } = await runTool(["restore", this.repository, ...words]);
+    const { status, stdout, stderr } = await runWithSecret(["restore", this.repository, ...words]);
     expect(status === 0 ? "" : stderr).toBe("");
     return stdout;
   }
@@ -414,7 +416,7 @@ test(
     const report = await site.restore(...words, "--before-flush");
     expect(report).toContain(`--config ${config} --set 2`);
     expect(report).not.toContain("of-the-test");
-    expect(await site.refusal(...stranger)).toContain("check zookeeper-auth");
+    expect(await site.refusal(...stranger)).toContain("cluster-secret or zookeeper-auth");
     const founders = [cluster.prepare(), cluster.prepare()];
     for (const [at, founder] of founders.entries()) {
       const ofSet = [...words, "--set", `${at + 1}`, "--dir", founder.directory];

@@ -2,13 +2,20 @@
  * The drill of docs/recovery.md, "One replica set", with the commands of that page: real processes under load lose all disks of one of
  * three sets, and its keys come back from an encrypted backup in moto. It prints its figures.
  */
+
 import { afterAll, expect, test } from "bun:test";
 import { randomBytes } from "node:crypto";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { slotOfName } from "../../src/base/slots/slot.ts";
-import { askAll, type ClusterProcess, DkvCluster, until } from "../support/dkv-cluster.ts";
+import {
+  askAll,
+  CLUSTER_SECRET,
+  type ClusterProcess,
+  DkvCluster,
+  until,
+} from "../support/dkv-cluster.ts";
 import { DKV } from "../support/dkv-program.ts";
 import { MockS3 } from "../support/mock-s3.ts";
 import { askValue, RawConnection } from "../support/raw-connection.ts";
@@ -145,7 +152,10 @@ async function startSite() {
     DKV_BACKUP_S3_CREDENTIALS_FILE: s3.credentialsFile,
   };
   const tryTool = (line: string) =>
-    runProgram([...DKV, ...line.split(" ")], { env, timeoutMs: TOOL_MS_MAX });
+    runProgram([...DKV, ...line.split(" ")], {
+      env: { ...env, DKV_CLUSTER_SECRET: CLUSTER_SECRET },
+      timeoutMs: TOOL_MS_MAX,
+    });
   const tool = async (line: string): Promise<string> => {
     const { status, stdout, stderr } = await tryTool(line);
     expect(status, `${line}\n${stdout}${stderr}`).toBe(0);

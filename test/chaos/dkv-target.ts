@@ -17,7 +17,7 @@ import { type LabNode, SENTINEL_PORT, type Target, type TargetOptions } from "./
 
 const PORT = 7000;
 const PEER_PORT = 17_000;
-const SECRET = "no secret in a laboratory";
+export const SECRET = "no secret in a laboratory";
 const SESSION_MS = 3000;
 const FORM_MS_MAX = 90_000;
 /** Slow, so that slots are on the move for some time. */

@@ -15,6 +15,7 @@ import {
   sickenSource,
   sickenVoter,
 } from "./disk-faults.ts";
+import { SECRET } from "./dkv-target.ts";
 import type { Lab } from "./lab.ts";
 import { CLIENT_HOSTS } from "./lab-clients.ts";
 import { between, type Cut } from "./lab-network.ts";
@@ -135,6 +136,7 @@ export async function recoverCoordination(lab: Lab): Promise<void> {
   const deadline = performance.now() + RECOVERY_MS_MAX;
   for (;;) {
     const tool = await runProgram([...PROGRAM, ...words, "--no-wait"], {
+      env: { ...process.env, DKV_CLUSTER_SECRET: SECRET },
       timeoutMs: RECOVERY_MS_MAX,
     });
     if (tool.status === 0) return;

@@ -2,15 +2,18 @@
  * What must be true when all moves of slots have ended: each slot is in one set's document, no move has a document, all
  * nodes show the same owners, and no writer has a key that is not its own.
  */
+
 import { SystemClock } from "../../src/base/clock.ts";
 import { createLogger } from "../../src/base/logger.ts";
 import { SLOT_COUNT } from "../../src/base/slots/slot.ts";
 import { slotsOf } from "../../src/base/slots/slot-ranges.ts";
 import { replicaSetDocument } from "../../src/cluster/coordination/documents.ts";
 import { idsOf, MOVES_PATH, SETS_PATH, setPath } from "../../src/cluster/coordination/paths.ts";
+import { loginsOf } from "../../src/cluster/coordination/zookeeper-access.ts";
 import { parseZookeeperAddress } from "../../src/cluster/coordination/zookeeper-address.ts";
 import { ZookeeperCoordinator } from "../../src/cluster/coordination/zookeeper-coordinator.ts";
 import { command } from "./cluster-view.ts";
+import { SECRET } from "./dkv-target.ts";
 import { AUDITOR } from "./findings.ts";
 import type { Lab } from "./lab.ts";
 import type { RecordedHistory } from "./recorded-history.ts";
@@ -22,7 +25,7 @@ const CONNECT_MS_MAX = 20_000;
 export async function auditDocuments(address: string): Promise<string[]> {
   const coordinator = new ZookeeperCoordinator({
     ...{ address: parseZookeeperAddress(address), sessionTimeoutMs: SESSION_MS },
-    ...{ clock: new SystemClock(), random: Math.random },
+    ...{ clock: new SystemClock(), random: Math.random, logins: loginsOf("", [SECRET]) },
     logger: createLogger({ level: "nothing", file: "" }),
   });
   try {

@@ -1,7 +1,8 @@
 /** The users of a cluster of real processes, with a real ZooKeeper. The tests build on each other. */
+
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { type ClusterProcess, DkvCluster, until } from "../support/dkv-cluster.ts";
+import { type ClusterProcess, DkvCluster, runWithSecret, until } from "../support/dkv-cluster.ts";
 import { askValue, RawConnection } from "../support/raw-connection.ts";
 import { runTool } from "../support/tool.ts";
 import { untilServing, whyNoZookeeper } from "../support/zookeeper.ts";
@@ -154,7 +155,7 @@ describe.skipIf(why !== "")("the users of a cluster", () => {
       expect(await order(nodes[0]!, "ACL", "SETUSER", "default", "off")).toBe("OK");
       expect(await pings()).not.toContain("PONG");
       const address = ["--zookeeper", `127.0.0.1:${zookeeper().clientPort}/dkv`];
-      const reset = await runTool(["users", "reset", ...address]);
+      const reset = await runWithSecret(["users", "reset", ...address]);
       expect([reset.status, reset.stderr]).toEqual([0, ""]);
       await until("default is back", async () => (await pings()).every((each) => each === "PONG"));
       await untilAdmitted("admin");

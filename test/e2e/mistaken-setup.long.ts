@@ -56,7 +56,7 @@ test.skipIf(MISSING !== "")(
     await second.untilLogged("had not formed: restart this node");
 
     await restart(second, "--cluster-secret", "not that of the first node");
-    await untilTold(`:${second.peerPort} has another cluster-secret`);
+    await second.untilLogged("check cluster-secret");
 
     const closed = freePort();
     await restart(second, "--cluster-announce-peer-port", `${closed}`);

@@ -1,7 +1,8 @@
 /** Real nodes and a real ZooKeeper after a clone has started, and after directories have gone back to snapshots. */
+
 import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
 import { cpSync, rmSync, writeFileSync } from "node:fs";
-import { type ClusterProcess, DkvCluster, until } from "../support/dkv-cluster.ts";
+import { type ClusterProcess, DkvCluster, runWithSecret, until } from "../support/dkv-cluster.ts";
 import { runTool } from "../support/tool.ts";
 import { untilServing, whyNoZookeeper } from "../support/zookeeper.ts";
 
@@ -29,7 +30,7 @@ async function write(node: ClusterProcess, keys: readonly string[]): Promise<voi
 describe.skipIf(MISSING !== "")("a replica set", () => {
   let cluster: DkvCluster;
   let nodes: [ClusterProcess, ClusterProcess, ClusterProcess];
-  const tool = (...words: string[]) => runTool([...words, "-p", `${nodes[0].port}`]);
+  const tool = (...words: string[]) => runWithSecret([...words, "-p", `${nodes[0].port}`]);
   const status = async () => (await tool("cluster", "status")).stdout;
 
   beforeAll(async () => {

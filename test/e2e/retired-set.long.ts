@@ -2,14 +2,16 @@
  * A set of real processes that joins, is drained and retired: its document is gone, its node passes commands on, also after
  * a start, and takes part again only with an empty directory. And one that is gone for good before it has any slots.
  */
+
 import { expect, setDefaultTimeout, test } from "bun:test";
 import { mkdirSync, rmSync } from "node:fs";
 import { SystemClock } from "../../src/base/clock.ts";
 import { createLogger } from "../../src/base/logger.ts";
 import { SETS_PATH } from "../../src/cluster/coordination/paths.ts";
+import { loginsOf } from "../../src/cluster/coordination/zookeeper-access.ts";
 import { parseZookeeperAddress } from "../../src/cluster/coordination/zookeeper-address.ts";
 import { ZookeeperCoordinator } from "../../src/cluster/coordination/zookeeper-coordinator.ts";
-import { type ClusterProcess, DkvCluster, until } from "../support/dkv-cluster.ts";
+import { CLUSTER_SECRET, type ClusterProcess, DkvCluster, until } from "../support/dkv-cluster.ts";
 import { whyNoZookeeper } from "../support/zookeeper.ts";
 
 const MISSING = whyNoZookeeper();
@@ -29,6 +31,7 @@ async function setIds({ zookeeper }: DkvCluster): Promise<readonly string[]> {
   const [server] = zookeeper.servers;
   const coordinator = new ZookeeperCoordinator({
     ...{ address: parseZookeeperAddress(`127.0.0.1:${server!.clientPort}/dkv`), random: () => 0.5 },
+    logins: loginsOf("", [CLUSTER_SECRET]),
     ...{ sessionTimeoutMs: 10_000, clock: new SystemClock() },
     logger: createLogger({ level: "nothing", file: "" }),
   });

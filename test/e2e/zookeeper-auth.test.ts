@@ -1,6 +1,7 @@
-/** A cluster whose documents only one ZooKeeper user may read. */
-import { expect, setDefaultTimeout, test } from "bun:test";
-import { DkvCluster } from "../support/dkv-cluster.ts";
+/** A cluster's documents in a real ZooKeeper belong to its secret. */
+import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
+import { DkvCluster, runWithSecret } from "../support/dkv-cluster.ts";
+import { runTool } from "../support/tool.ts";
 import { whyNoZookeeper } from "../support/zookeeper.ts";
 
 const MISSING = whyNoZookeeper();
@@ -8,22 +9,42 @@ if (MISSING !== "") console.warn(`skipped: clusters with a real ZooKeeper: ${MIS
 
 setDefaultTimeout(120_000);
 
-test.skipIf(MISSING !== "")("a node without the credentials is refused, and told why", async () => {
-  const cluster = await DkvCluster.start({
-    ...{ sets: 1, nodesPerSet: 1, writeQuorum: 1 },
-    flags: ["--zookeeper-auth", "dkv:secret"],
+describe.skipIf(MISSING !== "")("a cluster with zookeeper-auth", () => {
+  let cluster: DkvCluster;
+  beforeAll(async () => {
+    cluster = await DkvCluster.start({
+      ...{ sets: 1, nodesPerSet: 1, writeQuorum: 1 },
+      flags: ["--zookeeper-auth", "dkv:secret"],
+    });
   });
-  try {
-    const [node] = cluster.nodes;
-    expect(await node!.ask("SET", "key", "value")).toBe("OK");
-    expect(node!.output).toContain("no replicas: what is on a lost disk is lost");
-    const stranger = cluster.add();
-    await stranger.kill();
-    stranger.launch(["--zookeeper-auth", "dkv:wrong"]);
+  afterAll(() => cluster?.stop());
+
+  test.each([
+    ["dkv:wrong", "check cluster-secret and zookeeper-auth"],
+    ["dkv:secret", "has another cluster-secret"],
+  ])("refuses a node with another secret and the login %s", async (login, reason) => {
+    const node = cluster.nodes[0]!;
+    const stranger = cluster.prepare();
+    stranger.launch([
+      ...["--zookeeper-auth", login, "--cluster-secret", "that of another cluster"],
+      ...["--user", "trial on >test +@all"],
+    ]);
     expect(await stranger.exited()).toBe(1);
-    expect(stranger.output).toContain("check zookeeper-auth");
-    expect(stranger.output + node!.output).not.toContain("dkv:secret");
-  } finally {
-    await cluster.stop();
-  }
+    expect(stranger.output).toContain(reason);
+    expect(await node.ask("ACL", "USERS")).toEqual(["default"]);
+    expect(node.output).toContain("no replicas: what is on a lost disk is lost");
+    expect(stranger.output + node.output).not.toContain("dkv:secret");
+  });
+
+  test("admits a tool by the secret alone", async () => {
+    const words = [
+      "users",
+      "reset",
+      "--zookeeper",
+      `127.0.0.1:${cluster.zookeeper.servers[0]!.clientPort}/dkv`,
+    ];
+    const [refused, admitted] = await Promise.all([runTool(words), runWithSecret(words)]);
+    expect([refused.status, refused.stderr]).toEqual([2, expect.stringContaining("denies access")]);
+    expect([admitted.status, admitted.stderr]).toEqual([0, ""]);
+  });
 });

@@ -2,18 +2,20 @@
  * Real nodes whose real ZooKeeper has lost its data: what they tell, whom they let in, and how they take up new documents. The
  * recovery runs in this process, so that the test can look at the nodes between its steps.
  */
+
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test";
 import { copyFileSync, rmSync } from "node:fs";
 import { SystemClock } from "../../src/base/clock.ts";
 import { DiskFileSystem } from "../../src/base/disk/file-system.ts";
 import { createLogger } from "../../src/base/logger.ts";
 import { CLUSTER_PATH, ORPHANS_PATH } from "../../src/cluster/coordination/paths.ts";
+import { loginsOf } from "../../src/cluster/coordination/zookeeper-access.ts";
 import { parseZookeeperAddress } from "../../src/cluster/coordination/zookeeper-address.ts";
 import { ZookeeperCoordinator } from "../../src/cluster/coordination/zookeeper-coordinator.ts";
 import type { NodeReport, RecoverableNode } from "../../src/cluster/orphan/node-report.ts";
 import { recoverCluster } from "../../src/cluster/recovery/recover-cluster.ts";
 import { writeUsersFile } from "../../src/store/directory/users-file.ts";
-import { type ClusterProcess, DkvCluster, until } from "../support/dkv-cluster.ts";
+import { CLUSTER_SECRET, type ClusterProcess, DkvCluster, until } from "../support/dkv-cluster.ts";
 
 setDefaultTimeout(300_000);
 
@@ -43,6 +45,7 @@ function recoverable(node: ClusterProcess): RecoverableNode {
 async function connect(): Promise<ZookeeperCoordinator> {
   const next = new ZookeeperCoordinator({
     address: parseZookeeperAddress(`127.0.0.1:${cluster.zookeeper.servers[0]!.clientPort}/dkv`),
+    logins: loginsOf("", [CLUSTER_SECRET]),
     sessionTimeoutMs: 30_000,
     clock: new SystemClock(),
     random: Math.random,

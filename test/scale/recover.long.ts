@@ -2,6 +2,7 @@
  * Real processes lose their real ZooKeeper's directories, and `dkv cluster recover` brings them back with every answered write.
  * The tests of one cluster build on each other, so it is recovered again and again.
  */
+
 import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
 import { existsSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -16,9 +17,11 @@ import { AnsweredWrites } from "../support/answered-writes.ts";
 import { serverFlags, testCertificates } from "../support/certificates.ts";
 import {
   askAll,
+  CLUSTER_SECRET,
   ClusterProcess,
   DkvCluster,
   type DkvClusterOptions,
+  runWithSecret,
   until,
 } from "../support/dkv-cluster.ts";
 import { freePort } from "../support/ports.ts";
@@ -51,7 +54,7 @@ const zookeeper = () => [
   "--zookeeper",
   `127.0.0.1:${cluster.zookeeper.servers[0]!.clientPort}/dkv`,
 ];
-const recover = (...words: string[]) => runTool(["cluster", "recover", ...words]);
+const recover = (...words: string[]) => runWithSecret(["cluster", "recover", ...words]);
 
 async function launch(nodes: readonly ClusterProcess[], flags: readonly string[] = []) {
   for (const node of nodes) node.launch(flags);
@@ -88,7 +91,11 @@ function beginPlanInStoppedTime() {
   let endMs = Number.POSITIVE_INFINITY;
   clock.monotonicMs = () => Math.max(0, performance.now() - endMs);
   const stdout = { write: (text: string | Uint8Array) => (output += text) };
-  const environment = toolEnvironment({ command: "dkv", variables: {}, random: Math.random });
+  const environment = toolEnvironment({
+    command: "dkv",
+    variables: { DKV_CLUSTER_SECRET: CLUSTER_SECRET },
+    random: Math.random,
+  });
   const flags = { host: [], port: [], hasAddress: false, wait: false, timeout: 60, dryRun: true };
   const run = runRecovery(
     { ...flags, zookeeper: zookeeper()[1]! },
@@ -450,7 +457,7 @@ describe("a plain cluster with users, a password, TLS, and a ZooKeeper with auth
         "3 nodes of cluster",
       );
       const open = configFile("open.conf", [...zookeeper(), ...secured.toSpliced(2, 2)]);
-      const denied = await recover("--yes", ...tls, ...open);
+      const denied = await runTool(["cluster", "recover", "--yes", ...tls, ...open]);
       expect([denied.status, denied.stderr]).toEqual([
         2,
         expect.stringContaining("zookeeper-auth"),
@@ -469,20 +476,14 @@ describe("a plain cluster with users, a password, TLS, and a ZooKeeper with auth
 describe("a set of three", () => {
   useCluster({ sets: 1, nodesPerSet: 3, writeQuorum: 2 });
 
-  test("a run with zookeeper-auth is refused, since the nodes have none", async () => {
+  test("a run without the nodes' secret is refused", async () => {
     await untilMembers(2);
     await loseEnsemble();
-    writeFileSync(join(root, "auth.conf"), "zookeeper-auth dkv:secret\n");
     await until("a node has made the path", async () =>
       `${await running()[0]!.ask("CLUSTER", "RECOVER", "REPORT")}`.includes('"standing":"lost"'),
     );
-    const { status, stderr } = await recover(
-      "--yes",
-      ...entry(),
-      "--config",
-      join(root, "auth.conf"),
-    );
-    expect([status, stderr]).toEqual([2, expect.stringContaining("the nodes have none")]);
+    const { status, stderr } = await runTool(["cluster", "recover", "--yes", ...entry()]);
+    expect([status, stderr]).toEqual([2, expect.stringContaining("the nodes' cluster-secret")]);
     await expectRecovery();
   });
 

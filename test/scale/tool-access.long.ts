@@ -1,5 +1,5 @@
 /**
- * The tools that create documents in a real ZooKeeper, run without the nodes' zookeeper-auth. ZooKeeper admits them by the nodes'
+ * The tools that create documents in a real ZooKeeper, run without the nodes' logins. ZooKeeper admits them by the nodes'
  * certificate. A stranger has another certificate of the same authority, and must find the documents closed in the end.
  */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test";
@@ -111,7 +111,10 @@ test("users reset gives a new document the access list of the cluster's", async 
   await untilAnswered(node, "value", "GET", "key");
 });
 
-test("recover protects the path that a run without zookeeper-auth has made", async () => {
+const untilClosed = (chroot: string, paths: readonly string[]) =>
+  until("the documents are closed", async () => (await openAmong(chroot, paths)).length === 0);
+
+test("after a recovery the node protects the path that a run without a login has made", async () => {
   await node.kill();
   await cluster.zookeeper.loseData();
   const recover = (flags: readonly string[], ...words: string[]) =>
@@ -120,35 +123,17 @@ test("recover protects the path that a run without zookeeper-auth has made", asy
   expect(await openAmong("/dkv", ["/"])).toEqual(["/"]);
   node.launch();
   expect((await recover(WITH_AUTH)).stderr).toBe("");
-  expect(await openAmong("/dkv", ["/", CLUSTER_PATH, USERS_PATH, ...FOLDER_PATHS])).toEqual([]);
+  await untilClosed("/dkv", ["/", CLUSTER_PATH, USERS_PATH, ...FOLDER_PATHS]);
   await node.kill();
 });
 
-test("a node with zookeeper-auth begins no restored set until its documents are protected", async () => {
-  const paths = ["/", CLUSTER_PATH, USERS_PATH, RESTORE_PATH, ...FOLDER_PATHS];
+test("a node protects the documents of a restore that had no login", async () => {
+  const paths = ["/", CLUSTER_PATH, RESTORE_PATH, ...FOLDER_PATHS];
   const restored = cluster.prepare();
-  const launch = () => restored.launch(["--zookeeper", addressOf("/new"), "--backup-to", ""]);
-  expect((await restore("/new", WITHOUT_AUTH)).stdout).toContain("This call has no zookeeper-auth");
   expect((await restore("/new", WITHOUT_AUTH, "--dir", restored.directory)).status).toBe(0);
-  launch();
-  await until("the node decides", async () => !restored.isRunning || /ready/.test(restored.output));
-  expect(restored.output).toContain("run dkv restore --cluster again with --config");
+  expect(await openAmong("/new", paths)).toEqual(paths);
+  restored.launch(["--zookeeper", addressOf("/new"), "--backup-to", ""]);
+  await untilAnswered(restored, "value", "GET", "key");
+  await untilClosed("/new", paths);
   expect((await restore("/new", WITH_AUTH)).status).toBe(0);
-  expect(await openAmong("/new", paths)).toEqual([]);
-  launch();
-  await untilAnswered(restored, "value", "GET", "key");
-  await restored.kill();
-});
-
-test("restore does not lock out the nodes that have begun without zookeeper-auth", async () => {
-  const restored = cluster.prepare();
-  expect((await restore("/open", WITHOUT_AUTH, "--dir", restored.directory)).status).toBe(0);
-  restored.launch(["--zookeeper", addressOf("/open"), "--zookeeper-auth", "", "--backup-to", ""]);
-  await untilAnswered(restored, "value", "GET", "key");
-  const { status, stderr } = await restore("/open", WITH_AUTH);
-  expect([status, stderr]).toEqual([
-    1,
-    expect.stringContaining("has begun without zookeeper-auth"),
-  ]);
-  expect(await openAmong("/open", [CLUSTER_PATH])).toEqual([CLUSTER_PATH]);
 });

@@ -13,6 +13,7 @@ import type { TestCertificate } from "./certificates.ts";
 import { dkvWith } from "./dkv-program.ts";
 import { freePort } from "./ports.ts";
 import { decodeReply, encodeRequest, RawConnection, type ReplyValue } from "./raw-connection.ts";
+import { runTool } from "./tool.ts";
 import { Zookeeper } from "./zookeeper.ts";
 
 const WAIT_MS_MAX = 240_000;
@@ -49,6 +50,12 @@ export interface DkvClusterOptions {
   /** A script that nodes load before dkv. */
   readonly preload?: string;
 }
+
+export const CLUSTER_SECRET = "of the tests' nodes";
+
+/** Runs a tool that has the nodes' login at ZooKeeper. */
+export const runWithSecret = (words: readonly string[]) =>
+  runTool(words, "", { DKV_CLUSTER_SECRET: CLUSTER_SECRET });
 
 export const until = makeUntil(WAIT_MS_MAX);
 
@@ -201,12 +208,12 @@ export class DkvCluster {
     this.#directory = mkdtempSync(join(tmpdir(), "dkv-cluster-"));
     const servers = zookeeper.servers.map(({ clientPort }) => `127.0.0.1:${clientPort}`);
     this.#gatewayFlags = [
-      ...["--zookeeper", `${servers.join()}/dkv`, "--cluster-secret", "of the tests' nodes"],
+      ...["--zookeeper", `${servers.join()}/dkv`, "--cluster-secret", CLUSTER_SECRET],
       ...["--bind", "127.0.0.1", "--loglevel", "verbose"],
     ];
     this.#flags = [
       ...["--cluster-enabled", "yes", "--zookeeper", `${servers.join()}/dkv`],
-      ...["--cluster-initial-sets", `${options.sets}`, "--cluster-secret", "of the tests' nodes"],
+      ...["--cluster-initial-sets", `${options.sets}`, "--cluster-secret", CLUSTER_SECRET],
       // Released nodes do not know the directive.
       ...(this.slotHash === "crc32" ? [] : ["--cluster-slot-hash", this.slotHash]),
       ...["--replication-factor", `${options.nodesPerSet}`],

@@ -15,6 +15,8 @@ export interface FakeReply {
 const CONNECT_REPLY_BYTES = 36;
 const REPLY_BYTES = 16;
 const PASSWORD_BYTES = 16;
+const GET_ACL = 6;
+const NO_NODE = -101;
 
 export class FakeZookeeper {
   readonly #server: net.Server;
@@ -89,12 +91,14 @@ export class FakeZookeeper {
   }
 
   #replyTo(packet: Buffer): Buffer {
-    const { zxid, error } = this.answer(packet.readInt32BE(4));
+    const type = packet.readInt32BE(4);
+    const { zxid, error } = this.answer(type);
     const reply = Buffer.alloc(4 + REPLY_BYTES);
     reply.writeInt32BE(REPLY_BYTES, 0);
     reply.writeInt32BE(packet.readInt32BE(0), 4);
     reply.writeBigInt64BE(zxid, 8);
-    reply.writeInt32BE(error, 16);
+    // Each session begins with this request, whose success would need a list.
+    reply.writeInt32BE(error === 0 && type === GET_ACL ? NO_NODE : error, 16);
     return reply;
   }
 }

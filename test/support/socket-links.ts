@@ -141,7 +141,7 @@ export class SocketLinks implements ClusterLinks {
     const clock = this.#clock;
     const transport = new SocketTransport({
       identity: { clusterId: "c".repeat(40), nodeId: id, incarnation: 1 },
-      secret: Buffer.from("a secret of the tests"),
+      secrets: () => [Buffer.from("a secret of the tests")],
       address: { host: "127.0.0.1", port: 0 },
       ...{ clock, logger: createLogger({ level: "nothing", file: "" }) },
       random: {

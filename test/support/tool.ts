@@ -37,7 +37,11 @@ export async function runProgram(
 }
 
 /** Runs `dkv <words>`. */
-export function runTool(words: readonly string[], input: string | Uint8Array = "") {
-  const env = { ...process.env, DKV_CLI_HISTORY: "/dev/null" };
+export function runTool(
+  words: readonly string[],
+  input: string | Uint8Array = "",
+  variables: Readonly<Record<string, string>> = {},
+) {
+  const env = { ...process.env, DKV_CLI_HISTORY: "/dev/null", ...variables };
   return runProgram([...DKV, ...words], { input, env });
 }

@@ -71,7 +71,7 @@ export function addClusterOptions(command: Command): Command {
     )
     .option(
       "--config <file>",
-      "a node's configuration, for zookeeper, zookeeper-auth and zookeeper-tls; DKV_<NAME> counts, too",
+      "a node's configuration, for zookeeper, cluster-secret, zookeeper-auth and zookeeper-tls; DKV_<NAME> counts, too",
     )
     .option(
       "--set <number>",

@@ -11,13 +11,6 @@ import { RestoreError } from "../../backup/restore/restore-error.ts";
 import { slotCount } from "../../base/slots/slot-ranges.ts";
 import { counted, countText } from "../../base/text/figures.ts";
 import type { Coordinator } from "../../cluster/coordination/coordinator.ts";
-import {
-  CLUSTER_PATH,
-  FOLDER_PATHS,
-  RESTORE_PATH,
-  setPath,
-  USERS_PATH,
-} from "../../cluster/coordination/paths.ts";
 import type { ZookeeperCoordinator } from "../../cluster/coordination/zookeeper-coordinator.ts";
 import {
   isAwaitingData,
@@ -25,7 +18,6 @@ import {
   type RestoredCluster,
   readRestoredCluster,
 } from "../../cluster/formation/restored-cluster.ts";
-import { setIdOf } from "../../cluster/formation/retired-set.ts";
 import type { StoredLines } from "../../store/directory/users-file.ts";
 import {
   type CopiesWish,
@@ -37,13 +29,8 @@ import {
   shapeOf,
 } from "./fixed-restore.ts";
 
-const NO_AUTH =
-  "This call has no zookeeper-auth. If the nodes have that directive, repeat it with --config, or set DKV_ZOOKEEPER_AUTH.";
-
 export interface ClusterRestoreParts extends FixingParts {
   readonly coordinator: ZookeeperCoordinator;
-  /** True if the coordinator has zookeeper-auth. */
-  readonly hasAuth: boolean;
   readonly history: string;
   /** They replace those of a stored user default. Empty: it keeps its own. */
   readonly passwords: readonly string[];
@@ -80,7 +67,6 @@ export class ClusterRestore {
       (await readRestoredCluster(parts.coordinator)) ?? (await makeCluster(parts, await fix()));
     const restore = new ClusterRestore(parts, cluster);
     restore.#requireSame(copies);
-    if (parts.hasAuth) await restore.#protect();
     return restore;
   }
 
@@ -138,26 +124,8 @@ export class ClusterRestore {
       steps.push(
         `Start ${emptyCount} more ${emptyCount === 1 ? "node" : "nodes"} with empty directories and the same directives, at any time. Until they have their copies, a write is answered by one disk.`,
       );
-    if (waiting.length > 0 && !this.#parts.hasAuth) lines.push(NO_AUTH);
     const next = steps.map((step, at) => `  ${at + 1}. ${step}`);
     return `${[...lines, ...(next.length > 0 ? ["", "Next:", ...next] : [])].join("\n")}\n`;
-  }
-
-  /** Closes the documents that an earlier call without zookeeper-auth has left open. Throws RestoreError. */
-  async #protect(): Promise<void> {
-    const { coordinator } = this.#parts;
-    const numbers = [...this.plan.sets.keys()];
-    if ((await coordinator.isExposed(CLUSTER_PATH)) === true)
-      for (const number of numbers)
-        if (!(await isAwaitingData(coordinator, this.#clusterId, number)))
-          throw new RestoreError(
-            `set ${number + 1} has begun without zookeeper-auth, which all nodes need alike: leave it out here, too, or restore again under a new path`,
-          );
-    const sets = numbers.map((number) => setPath(setIdOf(this.#clusterId, number)));
-    // No node begins a set whose document is open, so these come last.
-    for (const path of ["/", ...FOLDER_PATHS, RESTORE_PATH, USERS_PATH, CLUSTER_PATH, ...sets])
-      if (!(await coordinator.protect(path)))
-        throw new RestoreError(`ZooKeeper has not protected ${path}: run this command again`);
   }
 
   #directives(): string {

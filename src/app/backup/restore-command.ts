@@ -229,11 +229,10 @@ class RestoreRun {
       const recorded = await recordedHistory(coordinator);
       const named = given?.plan.history ?? flags.history ?? recorded;
       await this.#withBackup(named, wish, async (parts, history) => {
-        const hasAuth = config.get("zookeeper-auth") !== "";
         const own = [config.get("requirepass"), config.get("requirepass-also")].filter(Boolean);
         const passwords = flags.ownPassword === true ? own : [];
         const restore = await ClusterRestore.open(
-          { ...parts, coordinator, history, hasAuth, passwords },
+          { ...parts, coordinator, history, passwords },
           flags,
           async () => given ?? (await this.#fix(parts, history, wish)),
         );

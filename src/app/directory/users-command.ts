@@ -12,8 +12,7 @@ import { DiskError, StartupError } from "../../base/errors.ts";
 import { createLogger } from "../../base/logger.ts";
 import { CommandError } from "../../base/reply-errors.ts";
 import { DocumentError } from "../../cluster/coordination/documents.ts";
-import { CLUSTER_PATH } from "../../cluster/coordination/paths.ts";
-import { readFresh, UNREACHABLE, writeUsers } from "../../cluster/users/write-users.ts";
+import { writeUsers } from "../../cluster/users/write-users.ts";
 import { Config } from "../../config/config.ts";
 import { DEFAULT_USER } from "../../execution/access/user.ts";
 import { IDENTITY_FILE, MEMBER_FILE, USERS_FILE } from "../../store/directory/layout.ts";
@@ -51,7 +50,7 @@ ${OPEN}
 The other users stay. Log in as default, and give it new rules with ACL SETUSER.
 
   file, --name  the server's configuration, as for the server; DKV_<NAME> counts, too
-  --zookeeper   a cluster: its ZooKeeper, with --zookeeper-auth and --zookeeper-tls as the nodes have them.
+  --zookeeper   a cluster: its ZooKeeper, with --cluster-secret-file and --zookeeper-tls as the nodes have them.
                 cluster-enabled yes in the configuration selects this, too. Running nodes follow within seconds
   --dir         a server by itself: its data directory. Stop the server first, and run this as the owner of its files
   --all         removes all users, also if they are damaged or lost. Their clients are closed
@@ -125,9 +124,6 @@ async function resetCluster(
   const coordinator = openCoordinator(config, { clock, logger, random });
   try {
     await untilConnected(coordinator, clock);
-    // ZooKeeper may admit this tool by its certificate alone, or the nodes may have no credentials. So its own do not count.
-    await readFresh(coordinator, CLUSTER_PATH);
-    if (!(await coordinator.adoptAccessOf(CLUSTER_PATH))) throw UNREACHABLE;
     const written = await writeUsers(coordinator, {
       edit: isAll ? () => new Map() : withoutDefault,
       startsOver: isAll,

@@ -30,7 +30,7 @@ import { LinkedNodes } from "../../server/gateways/linked-nodes.ts";
 import { PeerForwarding } from "../../server/peers/peer-forwarding.ts";
 import type { PeerLink } from "../../server/peers/peer-link.ts";
 import { Server } from "../../server/server.ts";
-import { followSecrets, type LinkSettings } from "../node/cluster-settings.ts";
+import type { LinkSettings } from "../node/cluster-settings.ts";
 import { MemoryKeeper } from "../node/memory-keeper.ts";
 import {
   type NodeParts,
@@ -39,6 +39,7 @@ import {
   storeOptions,
 } from "../node/node-parts.ts";
 import { NodeUsers } from "../node/stored-users.ts";
+import { linkSecrets } from "../shared/cluster-secret.ts";
 import { awaitCluster, ClusterFollower } from "./cluster-follower.ts";
 import { gatewayNode } from "./gateway-node.ts";
 
@@ -210,13 +211,11 @@ export class GatewayServer implements RunningNode {
     return isServed && this.#users.held.isCurrent && this.#nodes.needsPassword !== undefined;
   }
 
-  #openSockets(clusterId: string, { secret, peerTls }: LinkSettings): SocketTransport {
+  #openSockets(clusterId: string, { peerTls }: LinkSettings): SocketTransport {
     const { clock, config, random, tls, onFatal } = this.#parts;
     return new SocketTransport({
       identity: { clusterId, nodeId: this.#self.id, incarnation: 1 },
-      secret,
-      currentSecrets: followSecrets(config, secret),
-      allowsNoSecret: true,
+      secrets: () => linkSecrets(config).map((secret) => Buffer.from(secret)),
       // It never listens.
       address: { host: "", port: 0 },
       tls: peerTls && { ...peerTls, credentials: tls! },

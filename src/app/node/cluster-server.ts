@@ -12,8 +12,10 @@ import type { Archiver } from "../../backup/archiver/archiver.ts";
 import type { Timer } from "../../base/clock.ts";
 import type { Logger } from "../../base/logger.ts";
 import { hostNames } from "../../base/net/host-names.ts";
+import { knowsSecretLogin } from "../../base/record/formats.ts";
 import type { Coordinator } from "../../cluster/coordination/coordinator.ts";
 import { EnsembleWatch, type WatchedEnsemble } from "../../cluster/coordination/ensemble-watch.ts";
+import { SecretKeeper } from "../../cluster/coordination/secret-keeper.ts";
 import type { CurrentTopology } from "../../cluster/current-topology.ts";
 import type { SetShape } from "../../cluster/formation/placement.ts";
 import { CommitTrial } from "../../cluster/links/commit-trial.ts";
@@ -42,30 +44,29 @@ import { LinkedGateways } from "../../server/gateways/linked-gateways.ts";
 import { PeerForwarding } from "../../server/peers/peer-forwarding.ts";
 import { NodeSentinel } from "../../server/sentinel/node-sentinel.ts";
 import { Server } from "../../server/server.ts";
-import { watchBackup } from "./backup-watch.ts";
 import {
-  announcedSentinelPort,
-  followSecrets,
-  type NodeSettings,
-  preferenceOf,
-} from "./cluster-settings.ts";
+  linkSecrets,
+  onSecretChange,
+  refuseLoginsWithoutSecret,
+} from "../shared/cluster-secret.ts";
+import { watchBackup } from "./backup-watch.ts";
+import { announcedSentinelPort, type NodeSettings, preferenceOf } from "./cluster-settings.ts";
 import { FullDiskHandover } from "./full-disk.ts";
 import { MemoryKeeper } from "./memory-keeper.ts";
 import { divideMemory } from "./memory-plan.ts";
 import { type NodeParts, type RunningNode, serverOptions, storeOptions } from "./node-parts.ts";
 import { openArchiver } from "./open-archiver.ts";
+import { zookeeperLogins } from "./open-coordinator.ts";
 import { inspectOwnData } from "./own-data.ts";
 import { originOf } from "./server-backup.ts";
 import { SetBackup } from "./set-backup.ts";
 import { giveSignsOfLife } from "./signs-of-life.ts";
 import { NodeUsers } from "./stored-users.ts";
 
-const NO_SECRET =
-  "no cluster-secret: any process that reaches the peer port is accepted as a node of the cluster";
+const SECRET_OPTIONAL =
+  "cluster-secret-optional yes: any process that reaches the peer port is accepted as a node. Remove the directive once all nodes and gateways have the secret";
 const SOME_IN_CLEAR =
   "tls-cluster optional: replication and commands go in clear to nodes without TLS. Set tls-cluster yes once all nodes have optional";
-const ALL_IN_CLEAR =
-  "clients have TLS, but replication and commands go in clear between nodes: set tls-cluster";
 /**
  * The MEMBER file notes at the start whether a power failure may lose acknowledged writes, so the policy must not change.
  */
@@ -125,6 +126,8 @@ export class ClusterServer implements RunningNode {
   #archiver: Archiver | undefined = undefined;
   /** Undefined if the metadata is not in ZooKeeper. */
   #ensemble: EnsembleWatch | undefined = undefined;
+  /** Undefined if the coordinator has no access control. */
+  #secretKeeper: SecretKeeper | undefined = undefined;
   #hasCompared = false;
   #isGrowing = false;
   /** True from a step-down, or the installation of a copy, until the next store is open. */
@@ -150,6 +153,7 @@ export class ClusterServer implements RunningNode {
     const node = new ClusterServer(parts, settings.shape);
     await node.#start(settings, coordinator);
     if (ensemble !== undefined) node.#watchEnsemble(ensemble, settings.announced.host);
+    if (coordinator.protect !== undefined) node.#keepSecret(coordinator.protect.bind(coordinator));
     const guarded = node.#node.orphan.coordinator;
     await node.#serve(guarded, node.#serverNode(guarded, settings.replication));
     node.#node.orphan.lost.then(() => node.#restartIfUnformed()).catch(parts.onFatal);
@@ -184,6 +188,7 @@ export class ClusterServer implements RunningNode {
     this.#fullDisk.stop();
     this.#sickDisk.stop();
     this.#ensemble?.stop();
+    this.#secretKeeper?.stop();
     this.#givingWay.stop();
     this.#commitTrial.stop();
     this.#node.candidacy.withdraw();
@@ -231,7 +236,8 @@ export class ClusterServer implements RunningNode {
     this.#archiver = archiver;
     this.#node = await ClusterNode.start({
       coordinator,
-      zookeeper: { address: config.get("zookeeper"), hasAuth: config.get("zookeeper-auth") !== "" },
+      zookeeper: { address: config.get("zookeeper"), hasAuth: zookeeperLogins(config).length > 0 },
+      secrets: linkSecrets(config),
       fileSystem,
       directory,
       clock,
@@ -306,6 +312,27 @@ export class ClusterServer implements RunningNode {
       },
       ownHosts: () => [announcedHost, ...this.#parts.host.addresses],
     });
+  }
+
+  #keepSecret(protect: NonNullable<Coordinator["protect"]>): void {
+    const { clock, config, onFatal } = this.#parts;
+    const keeper = new SecretKeeper({
+      coordinator: this.#node.orphan.coordinator,
+      protect,
+      clock,
+      logger: this.#log,
+      onFatal,
+      secrets: () => linkSecrets(config),
+      isLinked: () => this.member?.isServing === true || this.member?.hearsWriter === true,
+      hasOlder: () => {
+        const { nodes, spares, version } = this.topology.value;
+        const living = spares.filter(({ health }) => health !== "fail");
+        const all = [...nodes, ...living, ...this.#gateways.linked];
+        return version === 0 || all.some((it) => it.version && !knowsSecretLogin(it.version));
+      },
+    });
+    onSecretChange(config, () => keeper.look());
+    this.#secretKeeper = keeper;
   }
 
   /** Starts the parts that follow the node's store and topology. */
@@ -443,6 +470,7 @@ export class ClusterServer implements RunningNode {
       });
     this.#users = this.#nodeUsers(coordinator);
     await this.#users.start(this.#server.context.users, this.#node.orphan.lost);
+    refuseLoginsWithoutSecret(config, this.#server.context.users);
     this.#forwarding.serve(() => this.#server.peerLink());
     if (this.#parts.scratchNetwork !== undefined) return;
     if (this.topology.isPlain && !this.topology.isLost) await this.#server.joined();
@@ -516,12 +544,10 @@ export class ClusterServer implements RunningNode {
     }
   }
 
-  #warnOfOpenLinks({ peerTls, peerAddress, secret }: NodeSettings): void {
+  #warnOfOpenLinks({ peerTls, peerAddress }: NodeSettings): void {
     const fields = { port: peerAddress.port };
-    if (secret.length === 0) this.#log.warn(fields, NO_SECRET);
+    if (this.#parts.config.get("cluster-secret-optional")) this.#log.warn(fields, SECRET_OPTIONAL);
     if (peerTls?.secondPort !== undefined) this.#log.warn(fields, SOME_IN_CLEAR);
-    if (peerTls === undefined && this.#parts.config.get("tls-port") !== 0)
-      this.#log.warn(fields, ALL_IN_CLEAR);
   }
 
   /** Warns once if the replica set was formed with other values than are configured now: these apply to new sets only. */
@@ -545,15 +571,13 @@ export class ClusterServer implements RunningNode {
 
   #openPeerPort(
     identity: ClusterNode["identity"],
-    { secret, peerAddress: address, otherPeerHosts: otherHosts, peerTls }: NodeSettings,
+    { peerAddress: address, otherPeerHosts: otherHosts, peerTls }: NodeSettings,
   ): TransportPeers {
     const { clock, config, random, tls, onFatal } = this.#parts;
     const logger = this.#log;
     const sockets = new SocketTransport({
       identity,
-      secret,
-      currentSecrets: followSecrets(config, secret),
-      allowsNoSecret: true,
+      secrets: () => linkSecrets(config).map((secret) => Buffer.from(secret)),
       address,
       otherHosts,
       network: this.#parts.scratchNetwork,

@@ -1,7 +1,6 @@
 /** Derives the settings of a cluster's node from its directives, and finds contradictions before anything starts. */
 
 import { StartupError } from "../../base/errors.ts";
-import { acceptedSecrets } from "../../base/secrets.ts";
 import {
   parseZookeeperAddress,
   type ZookeeperAddress,
@@ -18,20 +17,28 @@ import type { Address } from "../../cluster/transport/transport.ts";
 import type { Config } from "../../config/config.ts";
 import type { ConfigValues } from "../../config/directives.ts";
 import { isLoopback, listenAddresses } from "../../server/ports/network.ts";
+import {
+  isLocalEnsemble,
+  isLocalHost,
+  linkSecrets,
+  requireSecret,
+  secretOf,
+} from "../shared/cluster-secret.ts";
 
 const PEER_PORT_OFFSET = 10_000;
 const TLS_PEER_PORT_OFFSET = 1000;
 const PORT_MAX = 65_535;
 const ANY_HOST = "0.0.0.0";
 const ANY_IPV6 = "::";
-const SECRET_BYTES_MIN = 16;
+const PEERS_IN_CLEAR =
+  "clients have TLS, but their data would go in clear between the nodes. Set tls-cluster yes, or tls-cluster no for a network that you trust. A running cluster gets it node by node with tls-cluster optional";
+const ZOOKEEPER_IN_CLEAR =
+  "clients have TLS, but the login and the users' hashes would go in clear to ZooKeeper. Set zookeeper-tls yes, or zookeeper-tls no for a network that you trust";
 
 /** The settings that do not depend on the coordinator. */
 export interface NodeSettings {
   readonly shape: SetShape;
   readonly replication: ReplicationOptions;
-  /** Empty if there is no secret. */
-  readonly secret: Uint8Array;
   /** The address where this node listens for other nodes. */
   readonly peerAddress: Address;
   /** More hosts to listen on, with the same port. */
@@ -54,7 +61,7 @@ export interface ClusterSettings extends NodeSettings {
 }
 
 /** The settings for links to nodes. */
-export type LinkSettings = Pick<NodeSettings, "secret" | "peerTls">;
+export type LinkSettings = Pick<NodeSettings, "peerTls">;
 
 export interface Surroundings {
   /** The machine's addresses that other machines may reach. */
@@ -67,7 +74,27 @@ export function clusterSettings(config: Config, surroundings: Surroundings): Clu
   if (config.get("zookeeper") === "")
     throw new StartupError("cluster-enabled yes needs zookeeper host:port[,host:port…][/path]");
   const settings = nodeSettings(config, surroundings);
-  return { ...settings, zookeeper: parseZookeeperAddress(config.get("zookeeper")) };
+  const zookeeper = ensembleOf(config);
+  if (!isLocalEnsemble(zookeeper) && hasTlsClients(config) && !config.isGiven("zookeeper-tls"))
+    throw new StartupError(ZOOKEEPER_IN_CLEAR);
+  return { ...settings, zookeeper };
+}
+
+const hasTlsClients = (config: Config) => config.get("tls-port") !== 0;
+
+/** REQUIRES: secretOf. Throws StartupError. */
+function ensembleOf(config: Config): ZookeeperAddress {
+  const address = parseZookeeperAddress(config.get("zookeeper"));
+  if (!isLocalEnsemble(address)) requireSecret(config, "zookeeper is not on loopback");
+  return address;
+}
+
+/** Throws StartupError if other machines could act as a node, or read what TLS protects on the clients' port. */
+function requireClosedPeerPort(config: Config, hosts: readonly string[]): void {
+  if (hosts.every(isLocalHost)) return;
+  requireSecret(config, "bind or cluster-announce-ip lets other machines reach the peer port");
+  if (hasTlsClients(config) && peerTlsOf(config) === "no" && !config.isGiven("tls-cluster"))
+    throw new StartupError(PEERS_IN_CLEAR);
 }
 
 /** Throws StartupError. */
@@ -92,17 +119,19 @@ export function nodeSettings(config: Config, surroundings: Surroundings): NodeSe
     );
   const hosts = hostsOf(config, surroundings.addresses);
   const [peerHost, ...otherPeerHosts] = hosts.filter((host) => !isCovered(host, hosts));
-  const secret = secretOf(config, surroundings);
-  const peerTls = peerTlsSettings(config, peerPort, secret);
+  const host = config.get("cluster-announce-ip") || addressOf(hosts, surroundings.addresses);
+  const shape = shapeOf(config);
+  secretOf(config, surroundings);
+  const peerTls = peerTlsSettings(config, peerPort);
+  requireClosedPeerPort(config, [...hosts, host]);
   return {
-    shape: shapeOf(config),
+    shape,
     replication: { ...DEFAULT_REPLICATION_OPTIONS, ...leaseOf(config), ...patienceOf(config) },
-    secret,
     peerTls,
     peerAddress: { host: peerHost!, port: peerPort },
     otherPeerHosts,
     announced: {
-      host: config.get("cluster-announce-ip") || addressOf(hosts, surroundings.addresses),
+      host,
       ...announcedClientPorts(config),
       ...announcedPeerPorts(config, peerPort, peerTls),
       hostname: config.get("cluster-announce-hostname"),
@@ -116,8 +145,9 @@ export function linkSettings(config: Config, surroundings: Surroundings): LinkSe
     throw new StartupError(
       "a gateway needs zookeeper host:port[,host:port…][/path], as the nodes have it",
     );
-  const secret = secretOf(config, surroundings);
-  return { secret, peerTls: peerTlsSettings(config, 0, secret) };
+  secretOf(config, surroundings);
+  ensembleOf(config);
+  return { peerTls: peerTlsSettings(config, 0) };
 }
 
 /** Returns the setting that holds for TLS between nodes. */
@@ -127,16 +157,12 @@ export function peerTlsOf(config: ConfigValues): "no" | "optional" | "yes" {
   return setting === "no" && config.get("tls-replication") ? "yes" : setting;
 }
 
-function peerTlsSettings(
-  config: Config,
-  peerPort: number,
-  secret: Uint8Array,
-): NodeSettings["peerTls"] {
+function peerTlsSettings(config: Config, peerPort: number): NodeSettings["peerTls"] {
   const setting = peerTlsOf(config);
   if (setting === "no") return undefined;
-  if (secret.length === 0)
+  if (linkSecrets(config).includes(""))
     throw new StartupError(
-      "TLS between nodes (tls-cluster, tls-replication) needs a secret, or any client with a certificate could act as a node: give all nodes the same cluster-secret or cluster-secret-file",
+      "TLS between nodes (tls-cluster, tls-replication) needs a secret, or any client with a certificate could act as a node: give all nodes the same cluster-secret or cluster-secret-file, and remove cluster-secret-optional",
     );
   const name = config.get("tls-cluster-name");
   if (setting === "yes") return { name, secondPort: undefined };
@@ -230,30 +256,6 @@ function leaseOf(config: Config): Pick<ReplicationOptions, "leaseMs" | "heartbea
 function patienceOf(config: Config): Pick<ReplicationOptions, "suspicionMs" | "lossMs"> {
   const suspicionMs = config.get("cluster-writer-timeout");
   return { suspicionMs, lossMs: Math.max(DEFAULT_REPLICATION_OPTIONS.lossMs, 3 * suspicionMs) };
-}
-
-/** Returns the function that gives the secrets in force. `atStart` may be from cluster-secret-file; SIGHUP keeps it current. */
-export function followSecrets(config: Config, atStart: Uint8Array): () => Buffer[] {
-  config.adopt("cluster-secret", Buffer.from(atStart).toString());
-  return () => acceptedSecrets(config, "cluster-secret").map((secret) => Buffer.from(secret));
-}
-
-/** Throws StartupError. */
-export function secretOf(config: Config, { readText }: Pick<Surroundings, "readText">): Buffer {
-  const file = config.get("cluster-secret-file");
-  if (file === "") return Buffer.from(config.get("cluster-secret"));
-  if (config.get("cluster-secret") !== "")
-    throw new StartupError("cluster-secret and cluster-secret-file are both set");
-  let secret: string;
-  try {
-    secret = readText(file).trim();
-  } catch (cause) {
-    const reason = (cause as Error).message;
-    throw new StartupError(`cannot read cluster-secret-file: ${reason}`, { cause });
-  }
-  if (Buffer.byteLength(secret) < SECRET_BYTES_MIN)
-    throw new StartupError(`${file} must hold at least ${SECRET_BYTES_MIN} characters`);
-  return Buffer.from(secret);
 }
 
 /**

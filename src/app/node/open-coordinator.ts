@@ -1,6 +1,7 @@
 /** Connects to ZooKeeper as the directives say, for a node and for the tools that read its configuration. */
 import type { X509Certificate } from "node:crypto";
 import { type Clock, sleep } from "../../base/clock.ts";
+import { readTextFile } from "../../base/disk/text-file.ts";
 import { StartupError } from "../../base/errors.ts";
 import { createLogger, type Logger } from "../../base/logger.ts";
 import { firstDue, lifeOf } from "../../base/net/certificate-life.ts";
@@ -12,7 +13,9 @@ import {
   TlsError,
   trustedFor,
 } from "../../base/net/tls-files.ts";
+import { acceptedSecrets } from "../../base/secrets.ts";
 import type { ZookeeperTlsFile } from "../../base/slots/ensemble-report.ts";
+import { loginsOf } from "../../cluster/coordination/zookeeper-access.ts";
 import { doubtAbout, parseZookeeperAddress } from "../../cluster/coordination/zookeeper-address.ts";
 import {
   ZookeeperCoordinator,
@@ -21,30 +24,42 @@ import {
 import type { ZookeeperTls } from "../../cluster/coordination/zookeeper-session.ts";
 import { Config } from "../../config/config.ts";
 import { fileOf, identityFiles } from "../../config/paths.ts";
+import { isLocalEnsemble, loadSecret, onSecretChange } from "../shared/cluster-secret.ts";
 
 const CONNECT_MS_MAX = 10_000;
 const POLL_MS = 20;
 /** The first of these that names a file is shown to ZooKeeper. */
 const IDENTITIES = ["zookeeper-tls", "tls-client", "tls"] as const;
 
-/** Begins to connect at once. Throws StartupError if the address or the files of TLS cannot be used. */
+const NO_LOGIN =
+  "this ZooKeeper is not on loopback, so it needs a login: give the nodes' cluster-secret or zookeeper-auth, in a configuration file, or in DKV_CLUSTER_SECRET_FILE or DKV_ZOOKEEPER_AUTH_FILE";
+
+/** REQUIRES: loadSecret. */
+export const zookeeperLogins = (config: Config) =>
+  loginsOf(config.get("zookeeper-auth"), acceptedSecrets(config, "cluster-secret"));
+
+/** Begins to connect at once. Throws StartupError if the address or the files of TLS cannot be used, or a login is missing. */
 export function openCoordinator(
   config: Config,
   { clock, logger, random }: Pick<ZookeeperCoordinatorOptions, "clock" | "logger" | "random">,
 ): ZookeeperCoordinator {
-  const digest = config.get("zookeeper-auth");
   const address = parseZookeeperAddress(config.get("zookeeper"));
   const doubt = doubtAbout(address);
   if (doubt !== undefined) logger.warn({}, doubt);
-  return new ZookeeperCoordinator({
+  loadSecret(config, readTextFile);
+  const logins = zookeeperLogins(config);
+  if (logins.length === 0 && !isLocalEnsemble(address)) throw new StartupError(NO_LOGIN);
+  const coordinator = new ZookeeperCoordinator({
     address,
     sessionTimeoutMs: config.get("cluster-zookeeper-session-timeout"),
-    ...(digest === "" ? {} : { digest }),
+    logins,
     tls: config.get("zookeeper-tls") ? zookeeperTls(config, clock, logger) : undefined,
     clock,
     logger,
     random,
   });
+  onSecretChange(config, () => coordinator.setLogins(zookeeperLogins(config)));
+  return coordinator;
 }
 
 /** For tools, which do not wait for ever. Throws StartupError. */

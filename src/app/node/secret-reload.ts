@@ -9,7 +9,7 @@ import type { Logger } from "../../base/logger.ts";
 import { FIRST_SECRETS, SECRET_NAMES, type SecretName } from "../../base/secrets.ts";
 import { Config, type ConfigSources, comesFromPipe, isPipe } from "../../config/config.ts";
 import type { Users } from "../../execution/access/users.ts";
-import { secretOf } from "./cluster-settings.ts";
+import { secretOf } from "../shared/cluster-secret.ts";
 
 type Secrets = Record<SecretName, string>;
 
@@ -65,7 +65,7 @@ export class SecretReload {
       return undefined;
     }
     if (!this.#config.get("cluster-enabled")) return secretsIn(fresh);
-    const secret = secretOf(fresh, { readText: readTextFile }).toString();
+    const secret = secretOf(fresh, { readText: readTextFile });
     return { ...secretsIn(fresh), "cluster-secret": secret };
   }
 

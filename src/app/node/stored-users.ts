@@ -39,8 +39,6 @@ const OTHER_PASSWORD =
   "requirepass has no effect, since the cluster has stored the user default with other passwords: remove the directive, or give it the present password";
 const STAYS_CLOSED =
   "ERR the user default would still need the password of requirepass: remove that directive from all nodes first";
-const NO_AUTH =
-  "no zookeeper-auth: any process that reaches ZooKeeper can read the hashes of the passwords, and change the users";
 const NO_COPY = `the cluster had users, and this directory has no copy of them, so the user default is off. To let \`dkv cluster recover\` in, restart this node with the file ${USERS_FILE} of another node, or with requirepass`;
 
 const LOOK_MS = 50;
@@ -348,9 +346,8 @@ export class NodeUsers {
 
   /** Warns of users that are replaced. Returns true if the file has the lines and their version already. */
   #compareAtFirst(lines: UserLines, version: number): boolean {
-    const { fileSystem, directory, clusterId, logger, config } = this.#parts;
+    const { fileSystem, directory, clusterId, logger } = this.#parts;
     this.#hasInstalled = true;
-    if (config.get("zookeeper-auth") === "") logger.warn({}, NO_AUTH);
     try {
       const stored = readUsersFile(fileSystem, directory);
       if (stored === undefined) return false;

@@ -216,8 +216,7 @@ export class Playground {
       sessionTimeoutMs: SESSION_TIMEOUT_MS,
     });
     const onShutdown = () => void this.#stopGateway().catch(this.#parts.onFatal);
-    const settings = { secret: Buffer.from(this.#secret) };
-    this.#gateway = await GatewayServer.start({ ...parts, onShutdown }, settings, coordinator);
+    this.#gateway = await GatewayServer.start({ ...parts, onShutdown }, {}, coordinator);
   }
 
   async #stopGateway(): Promise<void> {

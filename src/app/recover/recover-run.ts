@@ -34,7 +34,7 @@ import type { ToolEnvironment } from "../../tools/environment.ts";
 import { askAgreement, canAsk } from "../../tools/terminal/agreement.ts";
 import { type Style, styleFor } from "../../tools/terminal/text-table.ts";
 import { EXIT_FAILED, EXIT_NOT_DONE, EXIT_OK, ToolError } from "../../tools/tool-error.ts";
-import { loadToolConfig, withToolSession } from "../node/open-coordinator.ts";
+import { loadToolConfig, withToolSession, zookeeperLogins } from "../node/open-coordinator.ts";
 import { type NodeSurvey, OlderNodeError, RecoveryLinks, readOrphans } from "./recover-nodes.ts";
 import { counted, decisionJson, planText, refusalText, surveyText } from "./recover-report.ts";
 
@@ -50,7 +50,8 @@ const HINTS: Record<RecoveryObstacle, string> = {
   recovered: "",
   overtaken: `If that one has ended, too: ${AGAIN}`,
   foreign: NEW_PATH,
-  denied: "Give the nodes' zookeeper-auth, with --config or in DKV_ZOOKEEPER_AUTH.",
+  denied:
+    "Give the nodes' cluster-secret or zookeeper-auth, with --config, or in DKV_CLUSTER_SECRET_FILE or DKV_ZOOKEEPER_AUTH_FILE.",
   unreachable: AGAIN,
 };
 
@@ -120,8 +121,10 @@ class RecoveryRun {
         throw new ToolError("this cluster has no ZooKeeper: there is nothing to recover");
       config = loadToolConfig({ ...flags, zookeeper }, environment.variables);
     }
-    this.#hasAuth = config.get("zookeeper-auth") !== "";
-    const state = await withToolSession(config, environment, (session) => this.#recover(session));
+    const state = await withToolSession(config, environment, (session) => {
+      this.#hasAuth = zookeeperLogins(config).length > 0;
+      return this.#recover(session);
+    });
     if (flags.json === true) {
       const decided = this.#decision && decisionJson(this.#decision, this.#survey);
       environment.stdout.write(`${JSON.stringify({ ...decided, outcome: { state } }, null, 2)}\n`);
@@ -195,10 +198,10 @@ class RecoveryRun {
     const nodesHaveAuth = this.#survey.found.some(({ report }) => report.zookeeper?.hasAuth);
     // ZooKeeper may admit this tool by its certificate. The documents would then be open to everyone.
     if (nodesHaveAuth && !this.#hasAuth)
-      throw new RecoveryError("denied", "the nodes have zookeeper-auth, and this run has none");
+      throw new RecoveryError("denied", "the nodes log in at ZooKeeper, and this run does not");
     if (this.#hasAuth && !nodesHaveAuth)
-      throw new ToolError("this run has zookeeper-auth, and the nodes have none", {
-        hint: "They could not read the documents. Leave it out of --config and DKV_ZOOKEEPER_AUTH, or restart the nodes with it.",
+      throw new ToolError("this run logs in at ZooKeeper, and the nodes do not", {
+        hint: "They could not read the documents. Leave cluster-secret and zookeeper-auth out of --config and the environment, or restart the nodes with this version and these directives.",
       });
   }
 
@@ -235,9 +238,6 @@ class RecoveryRun {
         approve: async (plan, isFenced) => {
           if (isFenced) return this.#showFinal(plan);
           await this.#approve(plan);
-          // The first session makes the path, and that may have been a run without zookeeper-auth.
-          if (!(await coordinator.protect("/")))
-            throw new RecoveryError("unreachable", "ZooKeeper has not protected this path");
           this.#isFencing = true;
           this.#say(`Fencing ${counted(survey.found.length, "node")}.\n`);
         },

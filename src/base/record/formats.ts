@@ -126,6 +126,11 @@ export function knowsGateways(version: string): boolean {
   return compareVersions(version, "0.13.0") >= 0;
 }
 
+/** Returns true if `version` of dkv logs in at ZooKeeper by the cluster's secret. */
+export function knowsSecretLogin(version: string): boolean {
+  return compareVersions(version, "0.15.0") >= 0;
+}
+
 /** Returns true if `version` of dkv understands the numbers of forwarded commands, and the questions about their outcome. */
 export function knowsReceipts(version: string): boolean {
   return compareVersions(version, "0.13.0") >= 0;

@@ -48,6 +48,9 @@ export interface Unavailable {
 /** `denied`: the ensemble's access control refuses it; `refused`: its answer to a read was an error. */
 export type UnavailableReason = "not connected" | "closed" | "denied" | "refused";
 
+/** `closed`: the cluster was open to everyone until now. */
+export type Protection = "kept" | "closed" | "unavailable";
+
 export interface Unknown {
   readonly kind: "unknown";
 }
@@ -152,10 +155,10 @@ export interface Coordinator {
   multi(operations: readonly Operation[]): Promise<MultiOutcome>;
 
   /**
-   * Returns true if this Coordinator has credentials, and the document can be changed without any; undefined if that cannot be
-   * asked now. A Coordinator without access control lacks this method.
+   * Lets this Coordinator's logins into all documents of the cluster, and shuts those of former secrets out. A cluster that is open
+   * to everyone stays so unless `mayClose`. A Coordinator without access control lacks this method.
    */
-  isExposed?(path: string): Promise<boolean | undefined>;
+  protect?(mayClose: boolean): Promise<Protection>;
 
   /** Ends the session, and with it its ephemeral documents, as far as the ensemble can be reached. Bounded. */
   close(): Promise<void>;

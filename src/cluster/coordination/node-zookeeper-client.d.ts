@@ -22,7 +22,7 @@ declare module "node-zookeeper-client" {
 
   export interface Acl {
     readonly permission: number;
-    readonly id: { readonly scheme: string };
+    readonly id: { readonly scheme: string; readonly id: string };
   }
 
   export interface TransactionResult {

@@ -16,6 +16,8 @@
  *     /moves/<move id>      slot-move document: one running move
  *     /users                users document: made with the first user, and never removed
  *     /loaded-users         the configurations of users that the cluster has loaded (users/loaded-users.ts)
+ *     /secret               the fingerprints of the cluster's secrets (secret-keeper.ts)
+ *     /probe-<number>       empty and ephemeral, for a moment: it shows a node the access list for its logins
  *     /restore              the plan of the restore that has made the cluster, if one has
  *     /recovery             the turn of `dkv cluster recover`, if that has run here (recovery/recover-cluster.ts)
  *     /orphans/<node id>    node document of a node that misses its cluster here; ephemeral
@@ -34,6 +36,7 @@ export const MOVES_PATH = "/moves";
 export const GIVEN_UP_PATH = "/given-up";
 export const USERS_PATH = "/users";
 export const LOADED_USERS_PATH = "/loaded-users";
+export const SECRET_PATH = "/secret";
 export const RESTORE_PATH = "/restore";
 export const RECOVERY_PATH = "/recovery";
 export const ORPHANS_PATH = "/orphans";
@@ -44,11 +47,21 @@ const RELIEF_MARK = ".relieved";
 /** The folders that the first node makes (ensurePath). */
 export const FOLDER_PATHS: readonly string[] = [NODES_PATH, PRESENCE_PATH, SETS_PATH, MOVES_PATH];
 
+/** All that a cluster keeps in its chroot, which may also have the paths of other clusters. Only these get its access list. */
+export const OWN_PATHS: readonly string[] = [
+  ...[CLUSTER_PATH, USERS_PATH, LOADED_USERS_PATH, SECRET_PATH, RESTORE_PATH, RECOVERY_PATH],
+  ...[...FOLDER_PATHS, GIVEN_UP_PATH, ORPHANS_PATH],
+];
+
 /** Nodes, sets, moves and the cluster itself are named by 40 hexadecimal digits. */
 export const ID = /^[0-9a-f]{40}$/;
 
 export function nodePath(nodeId: string): string {
   return below(NODES_PATH, nodeId);
+}
+
+export function probePath(fraction: number): string {
+  return `/probe-${Math.floor(fraction * Number.MAX_SAFE_INTEGER)}`;
 }
 
 export function orphanPath(nodeId: string): string {

@@ -24,6 +24,7 @@ import {
   type MultiConflict,
   type MultiOutcome,
   type Operation,
+  type Protection,
   parentOf,
   type ReadOptions,
   type ReadOutcome,
@@ -39,17 +40,18 @@ import {
 import { clusterDocument, DocumentError } from "./documents.ts";
 import { creationIdOf, EnsembleProbe } from "./ensemble-probe.ts";
 import type { WatchedEnsemble } from "./ensemble-watch.ts";
-import { CHROOT_DEFAULT, CLUSTER_PATH } from "./paths.ts";
+import { CHROOT_DEFAULT, CLUSTER_PATH, OWN_PATHS, probePath } from "./paths.ts";
 import { SessionTracker } from "./session-tracker.ts";
 import { type WatchKind, WatchRegistry } from "./watch-registry.ts";
+import { type AccessList, entriesOf, isOpen, protectedList } from "./zookeeper-access.ts";
 import type { ZookeeperAddress } from "./zookeeper-address.ts";
 import { type Reply, ZookeeperSession, type ZookeeperTls } from "./zookeeper-session.ts";
 
 export interface ZookeeperCoordinatorOptions {
   readonly address: ZookeeperAddress;
   readonly sessionTimeoutMs: number;
-  /** `user:password`: znodes are then made so that only this user may read or change them. */
-  readonly digest?: string;
+  /** Each is `user:password`. With any, only these users may read or change the znodes of a new cluster. */
+  readonly logins?: readonly string[];
   /** Undefined: connections are in clear. */
   readonly tls?: ZookeeperTls | undefined;
   readonly clock: Clock;
@@ -58,6 +60,8 @@ export interface ZookeeperCoordinatorOptions {
   readonly logger: Logger;
 }
 
+type Request<T> = Parameters<typeof ZookeeperSession.prototype.ask<T>>[0];
+
 /** The znode as the library hands it over. */
 interface Znode {
   readonly data: Buffer | undefined;
@@ -65,7 +69,7 @@ interface Znode {
 }
 
 const NO_CHROOT =
-  "ZooKeeper lets nobody with these credentials create the cluster's path: check zookeeper-auth; if the part above it belongs to another user, have that one allow it (setAcl), or choose another path";
+  "ZooKeeper lets nobody with these credentials create the cluster's path: check cluster-secret and zookeeper-auth; if the part above it belongs to another user, have that one allow it (setAcl), or choose another path";
 const OTHER_TIMEOUT =
   "ZooKeeper grants another session timeout than cluster-zookeeper-session-timeout: its minSessionTimeout and maxSessionTimeout say what it allows";
 const BEGUN_AGAIN = "ZooKeeper has begun again without its data: this node takes a new session";
@@ -73,13 +77,12 @@ const CLOSE_MS_MAX = 2000;
 /** After a session that the ensemble would not even begin. */
 const RETRY_MS = 1000;
 const ANY_VERSION = -1;
-/** The lowest bit of a permission. */
-const MAY_READ = 1;
 
 const OP = { create: 1, remove: 2, write: 5, check: 13, error: -1 } as const;
 
 const { NO_NODE, NO_AUTH, BAD_VERSION, NODE_EXISTS, NOT_EMPTY, NO_CHILDREN_FOR_EPHEMERALS } =
   zookeeper.Exception;
+const { OPEN_ACL_UNSAFE, CREATOR_ALL_ACL } = zookeeper.ACL;
 const CAUSES = new Map<number | undefined, ConflictCause>([
   [NO_NODE, "missing"],
   [BAD_VERSION, "version"],
@@ -121,8 +124,11 @@ export class ZookeeperCoordinator implements Coordinator {
   /** Runs from the end of a session until the next one is connected. */
   #probe: EnsembleProbe | undefined;
   #onClosed: (() => void) | undefined;
-  /** The access list of new documents. */
-  #access: readonly zookeeper.Acl[];
+  #logins: readonly string[];
+  /** Also the former ones: the documents may not have been protected for the others yet. */
+  readonly #shownLogins: Set<string>;
+  /** The access list of the cluster's document, which new documents get, too. Undefined if there is no such document. */
+  #access: AccessList | undefined;
 
   /** Begins to connect at once; the first session is told to onSession's listeners. */
   constructor(options: ZookeeperCoordinatorOptions) {
@@ -132,8 +138,8 @@ export class ZookeeperCoordinator implements Coordinator {
     const { clock, sessionTimeoutMs } = options;
     this.#tracker = new SessionTracker(clock, sessionTimeoutMs, () => this.#onDeadline());
     this.#chroot = options.address.chroot;
-    const { OPEN_ACL_UNSAFE, CREATOR_ALL_ACL } = zookeeper.ACL;
-    this.#access = options.digest === undefined ? OPEN_ACL_UNSAFE : CREATOR_ALL_ACL;
+    this.#logins = options.logins ?? [];
+    this.#shownLogins = new Set(this.#logins);
     this.#session = this.#begin(undefined);
   }
 
@@ -207,37 +213,78 @@ export class ZookeeperCoordinator implements Coordinator {
 
   // Access lists.
 
-  async isExposed(path: string): Promise<boolean | undefined> {
+  /** Takes the logins that count from now on. */
+  setLogins(logins: readonly string[]): void {
+    this.#logins = logins;
+    for (const login of new Set(logins).difference(this.#shownLogins)) {
+      this.#shownLogins.add(login);
+      this.#session.logIn(login);
+    }
+  }
+
+  async protect(mayClose: boolean): Promise<Protection> {
+    if (this.#logins.length === 0) return "kept";
+    const before = await this.#readAccess(CLUSTER_PATH);
+    if (before === undefined) return "unavailable";
+    if (before.length === 0 || (isOpen(before) && !mayClose)) return "kept";
+    const own = await this.#ownEntries();
+    if (own === undefined) return "unavailable";
+    this.#access = protectedList(before, own) ?? before;
     // The ensemble's root is not the cluster's own.
-    if (this.#options.digest === undefined || this.#full(path) === "/") return false;
-    const access = await this.#readAccess(path);
-    return access?.some(({ id, permission }) => id.scheme === "world" && permission > MAY_READ);
+    const root = this.#chroot === "" ? [] : [this.#protectOne("/", own)];
+    const done = await Promise.all([...root, ...OWN_PATHS.map((it) => this.#protectAll(it, own))]);
+    if (done.includes(false)) return "unavailable";
+    return isOpen(before) ? "closed" : "kept";
   }
 
-  /** Leaves an exposed document to this Coordinator's credentials. Returns false if that cannot be done now. */
-  async protect(path: string): Promise<boolean> {
-    const isExposed = await this.isExposed(path);
-    if (isExposed !== true) return isExposed === false;
+  /** Has ZooKeeper spell the entries for the logins, since its configuration chooses their hash. Undefined: not now. */
+  async #ownEntries(): Promise<AccessList | undefined> {
+    const logins = this.#logins;
+    const path = probePath(this.#options.random());
+    const empty = new Uint8Array(0);
+    const [, access] = await Promise.all([
+      this.#commit([this.#creation(this.#full(path), empty, "ephemeral", CREATOR_ALL_ACL)]),
+      this.#readAccess(path),
+      this.remove(path, 0),
+    ]);
+    const own = entriesOf(access ?? [], logins);
+    return own.length < logins.length ? undefined : own;
+  }
+
+  /** Protects a document, and then its children. Returns false if that cannot be done now. */
+  async #protectAll(path: string, own: AccessList): Promise<boolean> {
+    if (!(await this.#protectOne(path, own))) return false;
+    const listed = await this.list(path);
+    if (listed.kind !== "ok") return listed.kind === "missing" || listed.reason === "denied";
+    const children = listed.names.map((name) => this.#protectOne(`${path}/${name}`, own));
+    return !(await Promise.all(children)).includes(false);
+  }
+
+  async #protectOne(path: string, own: AccessList): Promise<boolean> {
+    const access = await this.#readAccess(path);
+    if (access === undefined) return false;
+    const wanted = access.length === 0 ? undefined : protectedList(access, own);
+    if (wanted === undefined) return true;
     const reply = await this.#ask<zookeeper.Stat>((client, callback) =>
-      client.setACL(this.#full(path), zookeeper.ACL.CREATOR_ALL_ACL, ANY_VERSION, callback),
+      client.setACL(this.#full(path), wanted, ANY_VERSION, callback),
     );
-    return reply.kind === "ok";
+    return reply.kind === "ok" || isOutOfReach(reply);
   }
 
-  /** Gives the documents that are created from now on the access list of this one. Returns false if that cannot be read now. */
-  async adoptAccessOf(path: string): Promise<boolean> {
-    const access = await this.#readAccess(path);
+  /** Returns an empty list for a document that is missing or another user's, and undefined if it cannot be read now. */
+  async #readAccess(path: string): Promise<AccessList | undefined> {
+    return accessIn(await this.#ask(this.#accessRequest(path)));
+  }
+
+  #accessRequest(path: string): Request<AccessList> {
+    return (client, callback) => client.getACL(this.#full(path), callback);
+  }
+
+  /** This process may have fewer logins than the nodes, or more. Returns false if the list cannot be read now. */
+  async #adoptAccess(session: ZookeeperSession): Promise<boolean> {
+    const access = accessIn(await session.ask(this.#accessRequest(CLUSTER_PATH)));
     if (access !== undefined && access.length > 0) this.#access = access;
     return access !== undefined;
-  }
-
-  /** Returns an empty list for a missing document, and undefined if it cannot be read. */
-  async #readAccess(path: string): Promise<readonly zookeeper.Acl[] | undefined> {
-    const reply = await this.#ask<readonly zookeeper.Acl[]>((client, callback) =>
-      client.getACL(this.#full(path), callback),
-    );
-    if (reply.kind === "ok") return reply.value;
-    return reply.kind === "failed" && reply.code === NO_NODE ? [] : undefined;
   }
 
   // Requests.
@@ -341,10 +388,7 @@ export class ZookeeperCoordinator implements Coordinator {
     return exists.value === null ? { kind: "missing" } : true;
   }
 
-  #ask<T>(
-    request: Parameters<typeof ZookeeperSession.prototype.ask<T>>[0],
-    onOk?: (value: T) => void,
-  ): Promise<Reply<T> | Unavailable> {
+  #ask<T>(request: Request<T>, onOk?: (value: T) => void): Promise<Reply<T> | Unavailable> {
     const unavailable = this.#unavailable();
     return unavailable === undefined
       ? this.#session.ask(request, onOk)
@@ -400,10 +444,9 @@ export class ZookeeperCoordinator implements Coordinator {
     path: string,
     data: Uint8Array,
     lifetime: Lifetime,
-    isShared = false,
+    acls = this.#access ?? (this.#logins.length > 0 ? CREATOR_ALL_ACL : OPEN_ACL_UNSAFE),
   ): zookeeper.TransactionOperation {
-    const { ACL, CreateMode } = zookeeper;
-    const acls = isShared ? ACL.OPEN_ACL_UNSAFE : this.#access;
+    const { CreateMode } = zookeeper;
     const mode = lifetime === "ephemeral" ? CreateMode.EPHEMERAL : CreateMode.PERSISTENT;
     return { type: OP.create, path, data: Buffer.from(data), acls, mode };
   }
@@ -411,14 +454,16 @@ export class ZookeeperCoordinator implements Coordinator {
   // Sessions.
 
   get #connection() {
-    const { address, sessionTimeoutMs, digest, tls, clock, random } = this.#options;
-    return { servers: address.servers, timeoutMs: sessionTimeoutMs, digest, tls, clock, random };
+    const { address, sessionTimeoutMs, tls, clock, random } = this.#options;
+    const logins = [...this.#shownLogins];
+    return { servers: address.servers, timeoutMs: sessionTimeoutMs, logins, tls, clock, random };
   }
 
   #begin(newestZxid: Buffer | undefined): ZookeeperSession {
     this.#isKnown = false;
     // The ensemble may have lost the path, and the cluster that was at the root.
     this.#hasChroot = false;
+    this.#access = undefined;
     this.#begunMs = this.#clock.monotonicMs();
     const session = new ZookeeperSession({
       ...this.#connection,
@@ -439,7 +484,8 @@ export class ZookeeperCoordinator implements Coordinator {
 
   async #onConnected(session: ZookeeperSession, sentMs: number, timeoutMs: number): Promise<void> {
     this.#probe?.stop();
-    if (!this.#hasChroot) this.#hasChroot = await this.#makeChroot(session);
+    if (!this.#hasChroot)
+      this.#hasChroot = (await this.#makeChroot(session)) && (await this.#adoptAccess(session));
     if (this.session.state === "closed" || !session.isConnected) return;
     if (!this.#hasChroot) {
       this.#logger.error({ path: this.#chroot }, NO_CHROOT);
@@ -498,7 +544,8 @@ export class ZookeeperCoordinator implements Coordinator {
       if (found.kind !== "ok") return false;
       const made = await session.ask<unknown>((client, callback) => {
         const transaction = client.transaction();
-        transaction.ops.push(this.#creation(path, new Uint8Array(0), "durable", path !== chroot));
+        const acls = path === chroot ? undefined : OPEN_ACL_UNSAFE;
+        transaction.ops.push(this.#creation(path, new Uint8Array(0), "durable", acls));
         transaction.commit((error) => callback(error, undefined));
       });
       if (made.kind !== "ok" && !(made.kind === "failed" && made.code === NODE_EXISTS))
@@ -552,6 +599,15 @@ export class ZookeeperCoordinator implements Coordinator {
       this.#beginProbe();
     });
   }
+}
+
+function isOutOfReach(reply: Reply<unknown> | Unavailable): boolean {
+  return reply.kind === "failed" && (reply.code === NO_NODE || reply.code === NO_AUTH);
+}
+
+function accessIn(reply: Reply<AccessList> | Unavailable): AccessList | undefined {
+  if (reply.kind === "ok") return reply.value;
+  return isOutOfReach(reply) ? [] : undefined;
 }
 
 /** Other programs have a /cluster at the root as well: Kafka, for one. */

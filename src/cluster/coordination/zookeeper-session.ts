@@ -39,8 +39,8 @@ export interface ZookeeperSessionOptions {
   readonly servers: readonly ZookeeperServer[];
   /** Asked for; the ensemble may grant another. */
   readonly timeoutMs: number;
-  /** `user:password`. */
-  readonly digest: string | undefined;
+  /** Each is `user:password`. */
+  readonly logins: readonly string[];
   readonly tls?: ZookeeperTls | undefined;
   readonly clock: Clock;
   /** From [0, 1). */
@@ -139,9 +139,7 @@ export class ZookeeperSession {
       retries: 0,
     });
     this.#takeOver();
-    if (options.digest !== undefined) {
-      this.#client.addAuthInfo("digest", Buffer.from(options.digest));
-    }
+    for (const login of options.logins) this.logIn(login);
     this.#client.on("state", (state) => this.#onState(state));
   }
 
@@ -151,6 +149,11 @@ export class ZookeeperSession {
 
   get newestZxid(): Buffer {
     return this.#newestZxid;
+  }
+
+  /** Adds a login, for this connection and all later ones. */
+  logIn(login: string): void {
+    if (!this.#isOver) this.#client.addAuthInfo("digest", Buffer.from(login));
   }
 
   connect(): void {

@@ -153,7 +153,7 @@ async function read(coordinator: Coordinator, path: string): Promise<Document | 
 function errorOf({ reason }: { readonly kind: string; readonly reason?: string }): StartupError {
   return new StartupError(
     reason === "denied"
-      ? "ZooKeeper denies access to this path: check zookeeper-auth"
+      ? "ZooKeeper denies access to this path: give the nodes' cluster-secret or zookeeper-auth, with --config"
       : UNREACHABLE,
   );
 }

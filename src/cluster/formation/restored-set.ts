@@ -23,8 +23,6 @@ import type { NodeLife } from "../replication/quorum.ts";
 
 const NOTE = /^([0-9a-f]{40}) ([0-9a-f]{40}) ([0-9a-f]{40})\n$/;
 const NOTE_BYTES = 123;
-const EXPOSED =
-  "this node has zookeeper-auth, but the cluster was restored without it, so any process can change its documents: run dkv restore --cluster again with --config and without --dir, which protects them";
 
 export interface RestoredSetNote {
   readonly nodeId: string;
@@ -95,9 +93,6 @@ export async function takePlace(
     throw new StartupError(
       `${directory} was restored for replica set ${setId}, which has its data from another directory already. Start this node with an empty directory: it gets a copy`,
     );
-  const isExposed = coordinator.isExposed === undefined ? false : await coordinator.isExposed(path);
-  if (isExposed === undefined) return false;
-  if (isExposed) throw new StartupError(EXPOSED);
   const data = replicaSetDocument.encode({ ...set!, epoch, members: [{ nodeId, incarnation: 1 }] });
   return (await coordinator.write(path, data, read.version)).kind === "ok";
 }

@@ -121,6 +121,8 @@ export interface ClusterNodeOptions {
   /** Set if the directory is a founder (founder.ts). */
   readonly founderLog?: FounderLog | undefined;
   readonly configuredUsers?: ConfiguredUsers | undefined;
+  /** As in JoinOptions. */
+  readonly secrets?: readonly string[] | undefined;
   readonly replication: ReplicationOptions;
   /** Undefined for a node without that directive. */
   readonly databases?: DatabaseSetting;
@@ -283,6 +285,7 @@ export class ClusterNode {
       slotHash: options.store.slotHash,
       founderLog: options.founderLog,
       configuredUsers: options.configuredUsers,
+      secrets: options.secrets,
       segmentBytes: options.store.segmentBytes,
       segmentBytesMax: segmentBytesMaxOf(options.store),
     });

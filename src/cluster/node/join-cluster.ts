@@ -43,7 +43,14 @@ import {
   withMode,
 } from "../coordination/documents.ts";
 import { ensurePath } from "../coordination/ensure-path.ts";
-import { CLUSTER_PATH, FOLDER_PATHS, ORPHANS_PATH, RECOVERY_PATH } from "../coordination/paths.ts";
+import {
+  CLUSTER_PATH,
+  FOLDER_PATHS,
+  ORPHANS_PATH,
+  RECOVERY_PATH,
+  SECRET_PATH,
+} from "../coordination/paths.ts";
+import { requireSecret, secretOperations } from "../coordination/secret-keeper.ts";
 import {
   type Founder,
   type FounderLog,
@@ -94,6 +101,8 @@ export interface JoinOptions {
   /** Set if the directory is a founder (founder.ts), or was restored for a set. */
   readonly founderLog?: FounderLog | undefined;
   readonly configuredUsers?: ConfiguredUsers | undefined;
+  /** The secrets that this node's links may have (secret-keeper.ts). Undefined: they are not compared. */
+  readonly secrets?: readonly string[] | undefined;
   /** The size of segments that this node would choose, and the largest for which it has memory. */
   readonly segmentBytes: number;
   readonly segmentBytesMax: number;
@@ -321,7 +330,7 @@ async function findCluster(
   const { coordinator, clock, logger } = options;
   for (let hasWarned = false; ;) {
     const read = await coordinator.read(CLUSTER_PATH, { fresh: true });
-    if (read.kind === "ok")
+    if (read.kind === "ok" && (await compareSecret(options)))
       return unlessIntruding(clusterDocument.parse(CLUSTER_PATH, read.data), contents);
     refuseDenied(read);
     const isMissing = read.kind === "missing";
@@ -333,6 +342,15 @@ async function findCluster(
     hasWarned ||= isLost === true;
     await sleep(clock, RETRY_MS);
   }
+}
+
+/** Returns false if the coordinator cannot be asked now. Throws StartupError if the cluster has another secret. */
+async function compareSecret({ coordinator, secrets }: JoinOptions): Promise<boolean> {
+  if (secrets === undefined) return true;
+  const stored = await coordinator.read(SECRET_PATH);
+  refuseDenied(stored);
+  requireSecret(stored, secrets);
+  return stored.kind !== "unavailable";
 }
 
 /** Returns undefined for a cluster without sets that may have been begun in the place of this directory's. */
@@ -356,13 +374,13 @@ async function awaitsRecovery(coordinator: Coordinator): Promise<boolean | undef
 export function refuseDenied(outcome: { readonly kind: string; readonly reason?: string }): void {
   if (outcome.kind !== "unavailable" || outcome.reason !== "denied") return;
   throw new StartupError(
-    "the coordinator denies access to the cluster's documents: check zookeeper-auth, which all nodes need alike",
+    "the coordinator denies access to the cluster's documents: check cluster-secret and zookeeper-auth, which all nodes need alike. To change the secret, give the former one as cluster-secret-also",
   );
 }
 
 /** Returns false if the coordinator cannot do it now. */
 async function makeCluster(options: JoinOptions, { seed, founder }: Contents): Promise<boolean> {
-  const { coordinator, clock, random, shape } = options;
+  const { coordinator, clock, random, shape, secrets } = options;
   for (const path of FOLDER_PATHS) {
     const outcome = await ensurePath(coordinator, path);
     refuseDenied(outcome);
@@ -382,11 +400,17 @@ async function makeCluster(options: JoinOptions, { seed, founder }: Contents): P
   };
   const data = clusterDocument.encode(withMode(document, shape.mode ?? "sharded"));
   if (founder !== undefined) writeFounderNote(options.fileSystem, options.directory, founder);
-  const outcome = await (founder === undefined
+  const others = [
+    ...(founder === undefined ? [] : [foundSet(founder, shape)]),
+    ...(secrets === undefined
+      ? []
+      : secretOperations(await coordinator.read(SECRET_PATH), secrets)),
+  ];
+  const outcome = await (others.length === 0
     ? coordinator.create(CLUSTER_PATH, data, "durable")
     : coordinator.multi([
         { kind: "create", path: CLUSTER_PATH, data, lifetime: "durable" },
-        foundSet(founder, shape),
+        ...others,
       ]));
   refuseDenied(outcome);
   return outcome.kind === "ok" || outcome.kind === "conflict";

@@ -47,7 +47,7 @@ export interface NodeReport {
   readonly standing: ClusterStanding;
   /** True if the ensemble has the cluster, but older documents than this node has seen. */
   readonly isAhead?: boolean | undefined;
-  /** The node's directive zookeeper, and whether it has zookeeper-auth. */
+  /** The node's directive zookeeper, and whether it has a login there. */
   readonly zookeeper?: { readonly address: string; readonly hasAuth: boolean } | undefined;
   /** The set whose data the directory has; empty if there is none. */
   readonly setId: string;

@@ -22,7 +22,7 @@
  * recorded can be played again, and both names, so nobody speaks for another. The dialer proves itself first: who only
  * connects learns nothing that a guess of the secret could be tried on. Without a secret the key is empty.
  *
- * The dialer uses its first secret. The acceptor also takes a proof by its second one, and answers with the secret that has fitted.
+ * The acceptor takes a proof by any of its secrets, and answers with the one that has fitted. A refused dialer tries its next secret.
  *
  * Over TLS the HMAC also covers 32 bytes of the connection's keying material, after CHALLENGE. So a relay that has a valid
  * certificate and no secret cannot pass the proofs from one TLS connection to another.
@@ -64,8 +64,8 @@ export interface HandshakeOptions {
   readonly identity: LinkIdentity;
   /** Empty: none. */
   readonly secret: Uint8Array;
-  /** Accepted as well. Empty or undefined: none. */
-  readonly secondSecret?: Uint8Array | undefined;
+  /** The acceptor takes these as well. */
+  readonly otherSecrets?: readonly Uint8Array[];
   readonly windowBytes: number;
   readonly nonce: Uint8Array;
   /** Returns the keying material of the TLS connection, after its handshake. Undefined for a link in clear. */
@@ -237,8 +237,8 @@ export class AcceptorHandshake implements Handshake {
   }
 
   #accept(proof: Buffer, hello: Buffer): HandshakeStep {
-    const { secret, secondSecret } = this.#options;
-    const options = (secondSecret?.length ? [secret, secondSecret] : [secret])
+    const { secret, otherSecrets = [] } = this.#options;
+    const options = [secret, ...otherSecrets]
       .map((one) => ({ ...this.#options, secret: one }))
       .find((one) => isEqual(proof, prove("dialer", one, hello, this.#challenge)));
     if (options === undefined) return refuse("secret");

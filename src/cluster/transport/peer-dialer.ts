@@ -33,6 +33,8 @@ export type OnStanding = () => DialerSlot | undefined;
 export interface DialerSlot {
   readonly peer: string;
   readonly purpose: Purpose;
+  /** How often the peer has refused a secret. It chooses the one to try. */
+  readonly refusedSecrets: number;
   /** REQUIRES: called at once. */
   take(connection: PeerConnection): void;
 }
@@ -52,6 +54,7 @@ export class PeerDialer implements DialerSlot {
   readonly purpose: Purpose;
   /** Why the last attempt failed, with advice; undefined once a link is up. */
   problem: string | undefined = undefined;
+  refusedSecrets = 0;
   readonly #host: DialerHost;
   #address: DialedAddress;
   #connection: PeerConnection | undefined;

@@ -66,11 +66,8 @@ const TCP: PeerNetwork = { listen: (options) => Bun.listen(options), connect: co
 
 export interface SocketTransportOptions {
   readonly identity: LinkIdentity;
-  /** Empty is refused unless `allowsNoSecret`, without TLS: then whoever reaches the port is a member. */
-  readonly secret: Uint8Array;
-  /** Returns the secret that takes its place by now, and perhaps a second that is accepted as well. */
-  currentSecrets?(): readonly Uint8Array[];
-  readonly allowsNoSecret?: boolean;
+  /** Returns the secrets that links may have by now, at least one. An empty one admits every process that reaches the port. */
+  secrets(): readonly Uint8Array[];
   /** To listen on; port 0 lets the system choose. */
   readonly address: Address;
   /** Beside the address's own, on the same port. */
@@ -118,9 +115,6 @@ export class SocketTransport implements Transport, ConnectionHost, DialerHost {
   #isStopped = false;
 
   constructor(options: SocketTransportOptions) {
-    const needsSecret = options.allowsNoSecret !== true || options.tls !== undefined;
-    if (options.secret.length === 0 && needsSecret)
-      throw new StartupError("a cluster needs a secret that its nodes share");
     this.#options = options;
     this.clock = options.clock;
     this.#network = options.network ?? TCP;
@@ -361,7 +355,7 @@ export class SocketTransport implements Transport, ConnectionHost, DialerHost {
         socket.terminate();
         return;
       }
-      const options = this.#handshakeOptions(socket, isTls);
+      const options = this.#handshakeOptions(socket, isTls, slot.refusedSecrets);
       const handshake = new DialerHandshake(options, slot.peer, slot.purpose);
       const connection = new PeerConnection(this, this.#wireOf(socket), handshake);
       slot.take(connection);
@@ -380,6 +374,9 @@ export class SocketTransport implements Transport, ConnectionHost, DialerHost {
 
   onFailed(dialer: PeerDialer, failure: string): void {
     const { peer, purpose, address } = dialer;
+    // The next attempt has the next secret.
+    if (isSecretRefusal(failure) && ++dialer.refusedSecrets % this.#options.secrets().length !== 0)
+      return;
     const reason = hostNames().whyUnknown(address.host) ?? failure;
     const remote = `${address.host}:${address.port}`;
     const kind = `outgoing ${peer} ${reason}`;
@@ -425,13 +422,15 @@ export class SocketTransport implements Transport, ConnectionHost, DialerHost {
     this.#connections.add(connection);
   }
 
-  #handshakeOptions(socket: PeerSocket, isTls: boolean): HandshakeOptions {
-    const { identity, random, currentSecrets } = this.#options;
-    const [secret = this.#options.secret, secondSecret] = currentSecrets?.() ?? [];
+  #handshakeOptions(socket: PeerSocket, isTls: boolean, turn = 0): HandshakeOptions {
+    const { identity, random } = this.#options;
+    const secrets = this.#options.secrets();
+    const secret = secrets[turn % secrets.length]!;
+    const otherSecrets = secrets.filter((other) => other !== secret);
     const nonce = random.bytes(NONCE_BYTES);
     const binding = isTls ? () => bindingOf(socket) : undefined;
     const { windowBytes } = this.limits;
-    return { identity, secret, secondSecret, nonce, binding, windowBytes };
+    return { identity, secret, otherSecrets, nonce, binding, windowBytes };
   }
 
   /** With TLS, `open` comes before the TLS handshake, so the limits for handshakes cover that, too. */
@@ -507,8 +506,10 @@ export class SocketTransport implements Transport, ConnectionHost, DialerHost {
   }
 }
 
+const isSecretRefusal = (reason: string) => reason.endsWith(": secret");
+
 function explainFailure(remote: string, reason: string): string {
-  if (reason.endsWith(": secret"))
+  if (isSecretRefusal(reason))
     return `the node with peer port ${remote} has another cluster-secret. Give all nodes the same one`;
   const problem = `no connection to peer port ${remote} (${reason})`;
   if (/\bDNS /.test(reason)) return `${problem}. ${DNS_ADVICE}`;

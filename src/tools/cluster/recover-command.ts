@@ -46,7 +46,7 @@ export function addRecoverCommand(
     )
     .option(
       "--config <file>",
-      "a node's configuration, for zookeeper, zookeeper-auth and zookeeper-tls; DKV_<NAME> counts, too",
+      "a node's configuration, for zookeeper, cluster-secret, zookeeper-auth and zookeeper-tls; DKV_<NAME> counts, too",
     )
     .option(
       "--without <names>",

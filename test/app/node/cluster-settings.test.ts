@@ -2,8 +2,10 @@ import { describe, expect, test } from "bun:test";
 import {
   type ClusterSettings,
   clusterSettings,
+  linkSettings,
   peerTlsOf,
 } from "../../../src/app/node/cluster-settings.ts";
+import { secretOf } from "../../../src/app/shared/cluster-secret.ts";
 import { Config } from "../../../src/config/config.ts";
 
 function settingsOf(
@@ -15,7 +17,8 @@ function settingsOf(
   return clusterSettings(config, { addresses, readText: () => text });
 }
 
-const ZOOKEEPER = ["--zookeeper", "zk1:2181,zk2/dkv"];
+const SECRET = "--cluster-secret 0123456789abcdef";
+const ZOOKEEPER = `--zookeeper zk1:2181,zk2/dkv ${SECRET}`.split(" ");
 
 describe("clusterSettings", () => {
   test("ports and addresses follow from each other", () => {
@@ -59,13 +62,16 @@ describe("clusterSettings", () => {
   });
 
   test("the secret comes from its file, without the line's end", () => {
-    const file = [...ZOOKEEPER, "--cluster-secret-file", "/secret"];
-    expect(Buffer.from(settingsOf(file, "sixteen-characters\n").secret).toString()).toBe(
-      "sixteen-characters",
-    );
-    expect(() => settingsOf(file, "short\n")).toThrow("at least 16 characters");
-    const both = [...file, "--cluster-secret", "sixteen-characters"];
-    expect(() => settingsOf(both)).toThrow("both set");
+    const read = (text: string, ...flags: string[]) => {
+      const config = Config.load({
+        argv: ["--cluster-secret-file", "/f", ...flags],
+        environment: {},
+      });
+      return secretOf(config, { readText: () => text });
+    };
+    expect(read("sixteen-characters\n")).toBe("sixteen-characters");
+    expect(() => read("short\n")).toThrow("at least 16 characters");
+    expect(() => read("", "--cluster-secret", "sixteen-characters")).toThrow("both set");
   });
 
   test("cluster-writer-timeout makes members wait longer for their writer, and the writer for them", () => {
@@ -85,15 +91,61 @@ describe("clusterSettings", () => {
     [[...ZOOKEEPER, "--port", "60000"], "peer-port would be 70000"],
     [[...ZOOKEEPER, "--write-quorum", "4"], "more than replication-factor 3"],
     [[...ZOOKEEPER, "--engine-segment-bytes", "128mb"], "at most 64mb"],
-    [["--zookeeper", "zk1:port"], "expected host:port"],
+    [[...ZOOKEEPER, "--zookeeper", "zk1:port"], "expected host:port"],
   ])("%p is refused", (flags, message) => {
     expect(() => settingsOf(flags)).toThrow(message);
   });
 });
 
+describe("no link gives more than the clients' port", () => {
+  const LOCAL = "--zookeeper 127.0.0.1,localhost,[::1] --bind 127.0.0.1";
+  const of = (flags: string) => settingsOf(flags.trim().split(" "));
+
+  test("a cluster on loopback whose clients need no login has no need of a secret", () => {
+    expect(of(LOCAL).announced.host).toBe("127.0.0.1");
+    expect(of(`${LOCAL} --tls-port 7100 --tls-auth-clients no`).announced.tlsPort).toBe(7100);
+  });
+
+  test.each([
+    ["--bind *", "reach the peer port"],
+    ["--bind 10.1.2.3", "reach the peer port"],
+    ["--cluster-announce-ip 10.1.2.3", "reach the peer port"],
+    ["--zookeeper 127.0.0.1,zk2", "zookeeper is not on loopback"],
+    ["--zookeeper 127.example.com --zookeeper-auth a:b", "zookeeper is not on loopback"],
+    ["--requirepass sesame", "need a password"],
+    ["--requirepass sesame --cluster-secret-optional yes", "need a password"],
+    ["--user app on", "has users"],
+    ["--aclfile /users.acl", "has users"],
+    ["--rename-command FLUSHALL hidden", "rename-command"],
+    ["--tls-port 7100 --tls-cluster no", "need a certificate"],
+  ])("a node with %s starts only with a secret", (flags, reason) => {
+    expect(() => of(`${LOCAL} ${flags}`)).toThrow(reason);
+    expect(of(`${LOCAL} ${flags} ${SECRET}`).announced.peerPort).toBe(16_379);
+  });
+
+  test("a gateway reaches another machine only with a secret", () => {
+    const start = (flags: string) => {
+      const config = Config.load({ argv: flags.split(" "), environment: {} });
+      return linkSettings(config, { addresses: [], readText: () => "" });
+    };
+    expect(() => start("--zookeeper zk1")).toThrow("needs a secret");
+    expect(start(`--zookeeper zk1 ${SECRET}`)).toEqual({ peerTls: undefined });
+  });
+
+  test.each([
+    ["--bind *", "tls-cluster"],
+    ["--zookeeper zk1", "zookeeper-tls"],
+  ])("with TLS for clients and %s, links in clear need %s no", (flags, directive) => {
+    const given = `${LOCAL} ${SECRET} --tls-port 7100 ${flags}`;
+    expect(() => of(given)).toThrow(`Set ${directive} yes`);
+    for (const value of ["yes", "no"])
+      expect(of(`${given} --${directive} ${value}`).announced.tlsPort).toBe(7100);
+  });
+});
+
 describe("clusterSettings with TLS", () => {
-  const SECRET = "--cluster-secret 0123456789abcdef";
-  const of = (flags: string) => settingsOf([...ZOOKEEPER, ...flags.split(" ")]);
+  const of = (flags: string) =>
+    settingsOf(`--zookeeper localhost --tls-cluster no ${flags}`.split(" "));
 
   test.each<[string, object]>([
     ["--port 7000 --tls-port 7100", { port: 7000, tlsPort: 7100, peerPort: 17_000 }],
@@ -129,6 +181,7 @@ describe("clusterSettings with TLS", () => {
   test.each([
     ["--tls-cluster optional", "give all nodes the same cluster-secret"],
     ["--tls-replication yes", "give all nodes the same cluster-secret"],
+    [`${SECRET} --tls-cluster yes --cluster-secret-optional yes`, "remove cluster-secret-optional"],
     [`${SECRET} --tls-cluster optional --peer-port 65000`, "tls-peer-port would be 66000"],
     [`${SECRET} --tls-cluster optional --tls-peer-port 16379`, "another port than peer-port"],
   ])("a node with %s does not start", (flags, error) => {

@@ -1,7 +1,9 @@
 /** Where documents are, and what a path may be. */
+
 import { expect, test } from "bun:test";
 import { AssertionError } from "../../../src/base/assert.ts";
 import { isPath, parentOf } from "../../../src/cluster/coordination/coordinator.ts";
+import * as paths from "../../../src/cluster/coordination/paths.ts";
 import {
   FOLDER_PATHS,
   idsOf,
@@ -53,4 +55,9 @@ test("isPath refuses what ZooKeeper would", () => {
 
 test("parentOf ends at the root", () => {
   expect([parentOf("/a/b"), parentOf("/a"), parentOf("/")]).toEqual(["/a", "/", "/"]);
+});
+
+test("OWN_PATHS has every path of a cluster's documents", () => {
+  const named = Object.entries(paths).filter(([name]) => name.endsWith("_PATH"));
+  expect(paths.OWN_PATHS.toSorted()).toEqual(named.map(([, path]) => `${path}`).sort());
 });

@@ -42,11 +42,11 @@ describe.skipIf(MISSING !== "")("ZookeeperCoordinator with one server", () => {
   });
 
   test("with credentials nobody else reads or changes anything", async () => {
-    const owner = await connected(connect(`${address}/locked`, { digest: "dkv:secret" }));
+    const owner = await connected(connect(`${address}/locked`, { logins: ["dkv:secret"] }));
     expect(await owner.create("/x", bytes("mine"), "durable")).toMatchObject({ kind: "ok" });
     const denied = { kind: "unavailable", reason: "denied" } as const;
     for (const digest of [undefined, "dkv:wrong"]) {
-      const options = digest === undefined ? {} : { digest };
+      const options = digest === undefined ? {} : { logins: [digest] };
       const stranger = await connected(connect(`${address}/locked`, options));
       expect(await stranger.read("/x")).toEqual(denied);
       expect(await stranger.read("/x", { fresh: true })).toEqual(denied);
@@ -54,14 +54,14 @@ describe.skipIf(MISSING !== "")("ZookeeperCoordinator with one server", () => {
       expect(await stranger.create("/y", bytes(""), "durable")).toEqual(denied);
       await stranger.close();
     }
-    const again = await connected(connect(`${address}/locked`, { digest: "dkv:secret" }));
+    const again = await connected(connect(`${address}/locked`, { logins: ["dkv:secret"] }));
     expect(await again.read("/x", { fresh: true })).toMatchObject({ data: bytes("mine") });
     await Promise.all([owner.close(), again.close()]);
   });
 
   test("clusters with credentials of their own are beside each other", async () => {
-    const first = await connected(connect(`${address}/shared/one`, { digest: "one:secret" }));
-    const second = await connected(connect(`${address}/shared/two`, { digest: "two:secret" }));
+    const first = await connected(connect(`${address}/shared/one`, { logins: ["one:secret"] }));
+    const second = await connected(connect(`${address}/shared/two`, { logins: ["two:secret"] }));
     expect(await second.create("/x", bytes("mine"), "durable")).toMatchObject({ kind: "ok" });
     expect(await first.create("/x", bytes("mine"), "durable")).toMatchObject({ kind: "ok" });
     await Promise.all([first.close(), second.close()]);

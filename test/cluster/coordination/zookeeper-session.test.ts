@@ -42,7 +42,7 @@ function connect(
 ): ZookeeperCoordinator {
   const coordinator = new ZookeeperCoordinator({
     address: { servers: servers.map(({ port }) => ({ host: "127.0.0.1", port })), chroot },
-    ...{ sessionTimeoutMs, ...(digest !== undefined && { digest }) },
+    ...{ sessionTimeoutMs, ...(digest !== undefined && { logins: [digest] }) },
     clock,
     // The first server of the list comes first.
     random: () => 0,
@@ -160,8 +160,8 @@ test("a chroot that may not be looked at is there", async () => {
 test("an ensemble that refuses the credentials is asked about once a second", async () => {
   const fake = await start();
   fake.answer = (type) => ({ zxid: 1n, error: type === AUTH ? AUTH_FAILED : 0 });
-  const coordinator = connect([fake], 12_000, "", "dkv:secret");
-  await until("a second session", () => coordinator.session.number >= 2);
+  connect([fake], 12_000, "", "dkv:secret");
+  await until("a second attempt", () => fake.connections >= 2);
   const { connections } = fake;
   const startMs = performance.now();
   await until("three more attempts", () => fake.connections >= connections + 3);

@@ -91,7 +91,7 @@ const node: ClusterNode = await ClusterNode.start({
   moves: { bytesPerSecond: () => 0, receivedBytesPerSecond: () => 0, rebalances: () => false },
   openPeerPort: (identity) => {
     const transport = new SocketTransport({
-      ...{ identity, address, clock, logger, onFatal, secret: Buffer.from("secret") },
+      ...{ identity, address, clock, logger, onFatal, secrets: () => [Buffer.from("secret")] },
       random: { bytes: random, fraction: Math.random },
     });
     const peers = new TransportPeers(transport, clock, logger, { ofSet: [], ofAll: [] });

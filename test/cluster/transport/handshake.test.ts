@@ -69,9 +69,9 @@ describe("the handshake", () => {
     const [old, fresh] = [SECRET, Buffer.from("the next secret")];
     const rounds = [
       { secret: old },
-      { secret: old, secondSecret: fresh },
-      { secret: fresh, secondSecret: old },
-      { secret: fresh, secondSecret: Buffer.alloc(0) },
+      { secret: old, otherSecrets: [fresh] },
+      { secret: fresh, otherSecrets: [old] },
+      { secret: fresh },
     ];
     const links = (from: number, to: number) =>
       run(dialerOf(rounds[from]), acceptorOf(rounds[to])).at(-1)!.kind === "done";

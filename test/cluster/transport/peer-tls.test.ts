@@ -1,7 +1,6 @@
 import { afterEach, describe, expect, test } from "bun:test";
 import * as net from "node:net";
 import * as tls from "node:tls";
-import { StartupError } from "../../../src/base/errors.ts";
 import { TlsCredentials, type TlsSettings } from "../../../src/base/net/tls-credentials.ts";
 import type { PeerTarget } from "../../../src/cluster/transport/transport.ts";
 import { type TestCertificate, testCertificates } from "../../support/certificates.ts";
@@ -230,14 +229,9 @@ describe("certificates of nodes", () => {
 });
 
 describe("the secret over TLS", () => {
-  test("a node with TLS does not start without a secret", () => {
-    const changes = { secret: new Uint8Array(0), allowsNoSecret: true };
-    expect(() => start("a", changes)).toThrow(StartupError);
-  });
-
   test("a client's certificate without the secret makes no peer", async () => {
     const a = start("a");
-    connect(start("b", { tls: tlsOf(client), secret: Buffer.from("a guess") }), a);
+    connect(start("b", { tls: tlsOf(client), secrets: () => [Buffer.from("a guess")] }), a);
     await logged(a, /refused: secret/);
     expect(a.in.events).toEqual([]);
   });

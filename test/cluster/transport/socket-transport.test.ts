@@ -1,6 +1,5 @@
 import { afterEach, describe, expect, test } from "bun:test";
 import * as net from "node:net";
-import { StartupError } from "../../../src/base/errors.ts";
 import type { PeerConnection } from "../../../src/cluster/transport/peer-connection.ts";
 import { PURPOSES } from "../../../src/cluster/transport/transport.ts";
 import type { TransportLimits } from "../../../src/cluster/transport/transport-limits.ts";
@@ -97,10 +96,18 @@ function rawConnection(node: SocketNode, bytes: Buffer | string) {
 }
 
 describe("SocketTransport, strangers", () => {
-  test("a node without a secret does not start unless that is allowed", () => {
-    const secret = new Uint8Array(0);
-    expect(() => startNode("a", { secret })).toThrow(StartupError);
-    start("a", { secret, allowsNoSecret: true });
+  test("a refused dialer tries its other secrets, also none", async () => {
+    const secrets = ["new", "old", ""].map((text) => Buffer.from(text));
+    for (const secret of secrets) {
+      const [a, b] = [
+        start("a", { secrets: () => secrets }),
+        start("b", { secrets: () => [secret] }),
+      ];
+      connect(a, b);
+      connect(b, a);
+      await Promise.all([linked(a, b), linked(b, a)]);
+      expect(a.logger.reasons).toEqual([]);
+    }
   });
 
   test("garbage is closed at once and logged, once for many", async () => {
@@ -135,7 +142,7 @@ describe("SocketTransport, strangers", () => {
   test("another secret, another cluster and another node than expected are refused and logged", async () => {
     const a = start("a");
     const cases = [
-      { node: start("b", { secret: Buffer.from("wrong") }), reason: "secret" },
+      { node: start("b", { secrets: () => [Buffer.from("wrong")] }), reason: "secret" },
       { node: start("c", { clusterId: "d".repeat(40) }), reason: "cluster id" },
     ];
     for (const { node, reason } of cases) {

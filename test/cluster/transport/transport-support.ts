@@ -105,7 +105,7 @@ export function startNode(
   const { incarnation = 1, clusterId = CLUSTER_ID, ...options } = changes;
   const transport = new SocketTransport({
     identity: { clusterId, nodeId: nodeId(name), incarnation },
-    secret: SECRET,
+    secrets: () => [SECRET],
     address: { host: "127.0.0.1", port: 0 },
     clock: new SystemClock(),
     logger,

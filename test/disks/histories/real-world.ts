@@ -1,12 +1,17 @@
 /** The machines of a history (test/sim/histories) as three processes and a ZooKeeper. Writes go through ioredis at its defaults. */
+
 import * as fs from "node:fs";
 import { dirname, join } from "node:path";
 import { Redis } from "ioredis";
 import { History, type HistoryReport } from "../../sim/histories/history.ts";
 import type { Machine, World } from "../../sim/histories/world.ts";
 import { SimRandom } from "../../sim/random.ts";
-import { type ClusterProcess, DkvCluster, IMPATIENT } from "../../support/dkv-cluster.ts";
-import { runTool } from "../../support/tool.ts";
+import {
+  type ClusterProcess,
+  DkvCluster,
+  IMPATIENT,
+  runWithSecret,
+} from "../../support/dkv-cluster.ts";
 import { untilServing } from "../../support/zookeeper.ts";
 import type { FaultOrder } from "./passing-faults.ts";
 
@@ -177,7 +182,7 @@ class RealWorld implements World {
     await zookeeper.loseData();
     for (let left = 30; left > 0; left--) {
       await Bun.sleep(2000);
-      const result = await runTool([
+      const result = await runWithSecret([
         "cluster",
         "recover",
         "--yes",

@@ -1,7 +1,8 @@
 /** Causes in the data of a set of three: empty, corrupt and older directories, and older metadata. */
+
 import { expect } from "bun:test";
 import { cpSync, readdirSync, rmSync } from "node:fs";
-import { type ClusterProcess, until } from "../../support/dkv-cluster.ts";
+import { type ClusterProcess, runWithSecret, until } from "../../support/dkv-cluster.ts";
 import { runTool } from "../../support/tool.ts";
 import type { Cause } from "../harness.ts";
 import {
@@ -44,7 +45,13 @@ async function recover(site: Site): Promise<void> {
   const ports = site.nodes.map(({ port }) => port).join();
   let said = "";
   const isDone = async () => {
-    const { status, stdout, stderr } = await runTool(["cluster", "recover", "--yes", "-p", ports]);
+    const { status, stdout, stderr } = await runWithSecret([
+      "cluster",
+      "recover",
+      "--yes",
+      "-p",
+      ports,
+    ]);
     said = stdout + stderr;
     return status === 0;
   };
