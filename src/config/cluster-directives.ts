@@ -179,9 +179,9 @@ export const CLUSTER = {
     default: "crc32",
     help: "The hash that places keys in slots. A directory and a cluster keep the one that they were made with, and refuse a node with the other. `crc16` is Redis's: stock cluster clients then send each command straight to its owner. `crc32`: most of their commands are forwarded.",
   }),
-  "cluster-write-in-doubt": settable("cluster", choice("auto", "error", "close"), {
-    default: "auto",
-    help: "What a client gets for a write whose outcome is not known, as when its primary fails. `error`: the reply UNKNOWN. `close`: its connection ends after the earlier replies, as it would with Redis; a library that sends the command again may then write twice. `auto`: `close` in a plain cluster, `error` in a sharded one.",
+  "cluster-write-in-doubt": settable("cluster", choice("error", "close"), {
+    default: "error",
+    help: "What a client gets if its node cannot give the reply to a command, as after a failover. `error`: TRYAGAIN if nothing was written, and UNKNOWN if the outcome stays unknown. `close`: its connection ends after the earlier replies. Most libraries then send the command again without an error, and may write twice.",
   }),
   "cluster-redirect": settable("cluster", choice("auto", "moved", "forward"), {
     default: "auto",
@@ -209,7 +209,7 @@ export const CLUSTER = {
   }),
   "cluster-quorum-timeout": settable("cluster", integer({ min: 100, max: 600_000 }), {
     default: "5000",
-    help: "Milliseconds that a command waits for its quorum. Then a write that was not begun answers NOREPLICAS, one that was begun UNKNOWN, and a read TRYAGAIN. A node that forwards a command waits as long for a primary, but at least 3 s, and then answers TRYAGAIN.",
+    help: "Milliseconds that a command waits for its quorum. Then a write that was not begun answers NOREPLICAS, and a read TRYAGAIN. A write that was begun waits for its outcome six times as long, up to 30 s, and then answers UNKNOWN. A node that forwards a command waits as long for a primary, but at least 3 s, and then answers TRYAGAIN.",
   }),
   "cluster-checkpoint-rate": settable("cluster", memory({ min: 0, max: 2 ** 40 }), {
     default: "64mb",

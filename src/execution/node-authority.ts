@@ -6,7 +6,7 @@
  *     reply ──► its frame is committed │ its quorum is silent for too long: withdrawn
  *
  *     handover:   writes wait, and so do reads that would need a round ─► no reply waits ─► step-down
- *     step-down:  suspend() ─ replies withdrawn, commands wait ─► no unit runs ─► another store ─► resume()
+ *     step-down:  suspend() ─ replies withdrawn or in doubt, commands wait ─► no unit runs ─► another store ─► resume()
  *
  * The lease is checked after a batch of commands has read, never before. Otherwise a node whose process was paused in between
  * would answer with old data.
@@ -35,11 +35,15 @@ export interface AuthorityOptions {
   confirmsAllReads(): boolean;
   /** Called when more rounds are confirmed: replies may leave. */
   onConfirmed(): void;
-  /** Called at each tick: withdraws the replies that have waited since before tick `since`. */
-  onTick(since: number): void;
+  /** Called at each tick: withdraws the replies that have waited since before a tick. Writes have until `writesSince`. */
+  onTick(since: number, writesSince: number): void;
   onFatal(error: Error): void;
 }
 
+/** How long a node tries to learn the outcome of a write. */
+export const DOUBT_MS_MAX = 30_000;
+/** The default cluster-quorum-timeout gives DOUBT_MS_MAX. */
+const DOUBT_TIMEOUTS = 6;
 const TICK_MS = 100;
 /** Interval at which waiting writes check the admission again. A handover takes some tens of milliseconds. */
 const ADMISSION_POLL_MS = 5;
@@ -47,6 +51,11 @@ const ADMISSION_POLL_MS = 5;
 const ROUNDS_MAX = 8;
 const NO_REPLICAS = "NOREPLICAS Not enough good replicas to write.";
 const NOT_THE_WRITER = "TRYAGAIN this node is not the writer of the slot any more";
+
+/** Returns how long the reply to a write waits for its outcome at the node that has run it. */
+export function outcomeWaitMs(quorumTimeoutMs: number): number {
+  return Math.max(quorumTimeoutMs, Math.min(DOUBT_MS_MAX, DOUBT_TIMEOUTS * quorumTimeoutMs));
+}
 
 export class NodeAuthority {
   readonly #options: AuthorityOptions;
@@ -70,9 +79,13 @@ export class NodeAuthority {
     this.#options = options;
     this.#ticker = options.clock.every(TICK_MS, () => {
       this.ticks++;
-      const ticks = Math.ceil(options.quorumTimeoutMs() / TICK_MS);
-      options.onTick(this.ticks - ticks);
+      const timeoutMs = options.quorumTimeoutMs();
+      options.onTick(this.#tickBefore(timeoutMs), this.#tickBefore(outcomeWaitMs(timeoutMs)));
     });
+  }
+
+  #tickBefore(ms: number): number {
+    return this.ticks - Math.ceil(ms / TICK_MS);
   }
 
   stop(): void {

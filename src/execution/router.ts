@@ -54,6 +54,8 @@ export interface Router {
   leaveToWriter(client: Client): void;
   /** Called when the client's command has met damaged data. Returns true if it is to be routed again, since the writer may have them. */
   leaveDamaged(client: Client): boolean;
+  /** Counts writes that this node has run itself, and could not commit: see RoutingCounts.settledWrites. */
+  countDoubts(writes: number, areSettled: boolean): void;
   readonly counts: RoutingCounts;
 }
 
@@ -62,7 +64,7 @@ export interface RoutingCounts {
   readonly forwards: number;
   /** Forwarded commands that the other node refused. */
   readonly refusals: number;
-  /** Forwarded writes that got no reply: those whose outcome the writer's log has told, and the others. */
+  /** Writes that were in doubt: those whose outcome a log has told, and the others. */
   readonly settledWrites: number;
   readonly unknownWrites: number;
   /** Commands whose keys were on several nodes, which have executed them in parts. */

@@ -4,7 +4,7 @@
  *     reply buffer   [ sent or sure | reply | reply | … ]      each reply is marked with what it reveals
  *                                      │ no data: stays
  *                                      │ a read:  -TRYAGAIN …   (for another node: -MOVED, so that it sends the read again)
- *                                      └ a write: -UNKNOWN …    must not be sent again
+ *                                      └ a write: -UNKNOWN …    must not be sent again; -TRYAGAIN … once it is known to be lost
  */
 import { assert } from "../base/assert.ts";
 import { encodeReply, freePiece, type Piece, type ReplyWriter } from "../resp/reply-writer.ts";
@@ -12,17 +12,17 @@ import { encodeReply, freePiece, type Piece, type ReplyWriter } from "../resp/re
 /** What a reply reveals. A write may also have read. */
 export type Effect = "none" | "read" | "write";
 
+/** "beyond": the command has done something that the loss of its frame does not take back, such as a SELECT within EXEC. */
+export type ReplyEffect = Effect | "beyond";
+
 export interface ReplyMark {
   /** Where the reply ends in the buffer. */
   readonly end: number;
-  readonly effect: Effect;
+  readonly effect: ReplyEffect;
 }
 
 /** The encoded errors that take the place of withdrawn replies. */
-export interface Withdrawal {
-  readonly read: Buffer;
-  readonly write: Buffer;
-}
+export type Withdrawal = Readonly<Record<Exclude<ReplyEffect, "none">, Buffer>>;
 
 const UNKNOWN_WRITE = encodeReply(
   "-UNKNOWN the write may or may not come to be: its node lost its quorum or its role before it was committed\r\n",
@@ -32,11 +32,23 @@ export const WITHDRAWN: Withdrawal = {
     "-TRYAGAIN the node lost its quorum or its role before the read was confirmed\r\n",
   ),
   write: UNKNOWN_WRITE,
+  beyond: UNKNOWN_WRITE,
+};
+/** For replies whose frames will never be committed. */
+export const LOST: Withdrawal = {
+  read: WITHDRAWN.read,
+  write: encodeReply(
+    "-TRYAGAIN the primary has changed before the write was committed, and nothing was written: send it again\r\n",
+  ),
+  beyond: encodeReply(
+    "-UNKNOWN the primary has changed: the command's writes are lost, but its other effects may stay, such as those on the connection. Check them before you send it again\r\n",
+  ),
 };
 /** For requests that another node has forwarded: that node sends refused reads again by itself. */
 export const WITHDRAWN_FROM_PEER: Withdrawal = {
   read: encodeReply("-MOVED 0 :0\r\n"),
   write: UNKNOWN_WRITE,
+  beyond: UNKNOWN_WRITE,
 };
 
 /** Moves the pieces that remain to their places in the new buffer. */
@@ -101,7 +113,7 @@ export function withdraw(
       continue;
     }
     pieces.dropBefore(mark.end);
-    reply.raw(mark.effect === "read" ? withdrawal.read : withdrawal.write);
+    reply.raw(withdrawal[mark.effect]);
     start = mark.end;
   }
   keep(end);

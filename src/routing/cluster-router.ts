@@ -250,7 +250,7 @@ export class ClusterRouter implements Router {
       forwarder,
       sender: parts.sender,
       users: parts.users,
-      endsInDoubt: (client) => endsInDoubt(config, node.topology, client),
+      endsInDoubt: (client, isSilent) => endsInDoubt(config, client, isSilent),
       onNoWriter: (setId, waitedMs) => this.#windows.refuse(setId, waitedMs),
     });
     this.#shortRoute = new ShortRoute(this.forwarding);
@@ -289,6 +289,10 @@ export class ClusterRouter implements Router {
       forwardedReads: this.reads.forwarded,
       staleReads: this.reads.stale.count,
     };
+  }
+
+  countDoubts(writes: number, areSettled: boolean): void {
+    this.forwarding[areSettled ? "settledWrites" : "unknownWrites"] += writes;
   }
 
   route(client: RoutedClient, spec: CommandSpec): Route | undefined {
@@ -675,7 +679,7 @@ export class ClusterRouter implements Router {
     if (isSilent) client.dropReply(client.reply.length);
     const hole = client.reply.openHole();
     return (reply) => {
-      if (!this.forwarding.endsAt(client, hole, reply))
+      if (!this.forwarding.endsAt(client, hole, reply, isSilent))
         client.fill(hole, isSilent ? NO_REPLY : reply);
     };
   }

@@ -170,7 +170,7 @@ export interface ForwardingParts {
   readonly sender: number;
   readonly users: Pick<Users, "named" | "lease">;
   /** Whether a write in doubt ends the client's connection (write-in-doubt.ts). */
-  endsInDoubt(client: RoutedClient): boolean;
+  endsInDoubt(client: RoutedClient, isSilent?: boolean): boolean;
   /** Called when all attempts to reach the writer of a set have failed. */
   onNoWriter(setId: string, waitedMs: number): void;
 }
@@ -283,8 +283,8 @@ export class Forwarding implements UnitListener {
   }
 
   /** Ends the connection in place of the reply to a write in doubt, if the client is to learn of it so. Returns true if it has. */
-  endsAt(client: RoutedClient, hole: Piece, reply: Buffer): boolean {
-    const ends = isInDoubt(reply) && this.#parts.endsInDoubt(client);
+  endsAt(client: RoutedClient, hole: Piece, reply: Buffer, isSilent = false): boolean {
+    const ends = isInDoubt(reply) && this.#parts.endsInDoubt(client, isSilent);
     if (ends) client.endAt(hole);
     return ends;
   }

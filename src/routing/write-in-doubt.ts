@@ -1,9 +1,8 @@
 /**
  * Decides how a client learns that the outcome of its write is not known: by the reply UNKNOWN, or by the end of its connection.
  *
- * Programs for one Redis take an error reply as final, and some exit on it. They know a lost connection, and connect again.
+ * The reply is the default. After a lost connection most libraries send the command again, and tell their program nothing.
  */
-import type { CurrentTopology } from "../cluster/current-topology.ts";
 import type { Config } from "../config/config.ts";
 import { WITHDRAWN } from "../execution/withdraw-replies.ts";
 import type { RoutedClient } from "./client-routing.ts";
@@ -26,13 +25,11 @@ export function isInDoubt(reply: Buffer): boolean {
   return reply.toString("latin1", 0, PARTLY_WRITTEN.length) === PARTLY_WRITTEN;
 }
 
-/** Returns true if the connection ends in place of such a reply. Other nodes and the HTTP port always get the reply. */
-export function endsInDoubt(
-  config: Config,
-  topology: CurrentTopology,
-  { routing }: RoutedClient,
-): boolean {
+/**
+ * Returns true if the connection ends in place of such a reply. Other nodes and the HTTP port always get the reply.
+ * `isSilent`: CLIENT REPLY drops the reply, so only the end can tell the client.
+ */
+export function endsInDoubt(config: Config, { routing }: RoutedClient, isSilent = false): boolean {
   if (routing !== undefined && routing.kind !== "client") return false;
-  const setting = config.get("cluster-write-in-doubt");
-  return setting === "close" || (setting === "auto" && topology.isPlain);
+  return isSilent || config.get("cluster-write-in-doubt") === "close";
 }

@@ -66,6 +66,8 @@ export class BatchHost implements SessionHost {
   /** Whether the batch has read data that only a writer may show. */
   #hasRead = false;
   #isWriters = false;
+  /** The frame that was open when the batch began. */
+  #firstIndex = 0;
   /** The client with the most of the recent batches, and by how many it is ahead of all others together. */
   #leaderId = 0;
   #lead = 0;
@@ -122,6 +124,7 @@ export class BatchHost implements SessionHost {
     if (authority !== undefined) {
       this.#hasRead = false;
       this.#isWriters = authority.isServing;
+      this.#firstIndex = this.server.store.log.openIndex;
       authority.beginBatch();
     }
     const { store } = this.server;
@@ -147,6 +150,7 @@ export class BatchHost implements SessionHost {
 
   /** Hot: once a command. */
   execute(session: Session): Promise<void> | undefined {
+    if (session.doubt !== undefined) return session.doubt.promise;
     const wait = this.#dispatcher.execute(session);
     if (this.#authority !== undefined && wait === undefined) this.#mark(session);
     if (this.#broker.isDue) this.#broker.endCommand(session);
@@ -171,7 +175,7 @@ export class BatchHost implements SessionHost {
   /** Runs the command of a client that waits for elements, while another session's batch goes on. */
   readonly #runBlocked = (client: Client): Promise<void> | undefined => {
     const session = client as Session;
-    const wait = this.#dispatcher.execute(session);
+    const wait = session.doubt?.promise ?? this.#dispatcher.execute(session);
     if (wait !== undefined) return wait;
     if (this.#authority !== undefined) this.#mark(session);
     const { outbox } = session;
@@ -182,11 +186,20 @@ export class BatchHost implements SessionHost {
     return undefined;
   };
 
-  /** The session's command has been answered: marks what its reply tells. */
+  /**
+   * The session's command has been answered: marks what its reply tells, and the frame that proves it.
+   *
+   * That frame has the command's writes, if it has any, and follows all that it has read. It is also closed after the request has
+   * arrived. So if the set keeps it, no later epoch had begun by then, and the reply needs no lease. If the set does not, the
+   * command has written nothing that stays, and neither has a later one of the client.
+   */
   #mark({ outbox }: Session): void {
-    const { effect } = this.#dispatcher;
-    // A read may be repeated, but not a unit that has published.
-    outbox.mark(effect === "read" && this.#broker.stagedBytes > 0 ? "write" : effect);
+    let { effect } = this.#dispatcher;
+    const { tag } = this.server.store;
+    // A unit that has published is no read. Its messages may leave before that frame's commit, unless they wait for it.
+    if (this.#broker.stagedBytes > 0 && (effect === "read" || effect === "write"))
+      effect = tag < this.#firstIndex ? "beyond" : "write";
+    outbox.mark(effect, Math.max(tag, this.#firstIndex));
     if (this.#isWriters && effect !== "none") this.#hasRead = true;
   }
 
@@ -252,10 +265,12 @@ export class BatchHost implements SessionHost {
     this.#gated.drain(release);
   }
 
-  /** Withdraws the replies that have waited since before `tick`. */
-  withdrawBefore(tick: number): void {
+  /** Withdraws the replies that have waited since before `tick`. Those of a session that awaits an outcome have until `writesTick`. */
+  withdrawOverdue(tick: number, writesTick: number): void {
     for (const session of [...this.#gated.items]) {
-      if (!session.outbox.isGated || session.outbox.waitsSinceTick >= tick) continue;
+      const { isGated, waitsSinceTick } = session.outbox;
+      if (!isGated || waitsSinceTick >= tick) continue;
+      if (waitsSinceTick >= writesTick && session.awaitsOutcome) continue;
       this.#broker.withdraw();
       session.withdraw();
     }

@@ -6,14 +6,16 @@
  *
  * A reply that will come from another node keeps its place by a hole in the buffer. Replies behind an open hole wait.
  *
- * On a node of a cluster each reply is marked with what it reveals. So waiting replies can be withdrawn if their frames may
- * never be committed. If the connection is to end instead, a hole that stays open holds them back.
+ * On a node of a cluster each reply is marked with what it reveals, and with the frame that proves it. So waiting replies can be
+ * withdrawn if their frames may never be committed. If the connection is to end instead, a hole that stays open holds them back.
+ * After a step-down the set's frames may be others with the same indexes, so no gate opens: passProven() decides.
  *
  * Replies that may leave, but that the client does not take, can be spilled. They are then sent from the disk, before all others.
  *
  * Invariant: gateEnds, gateTags and gateRounds ascend. Replies behind the last gate wait for it.
  */
 
+import { firstNotBefore } from "../base/binary-search.ts";
 import { copyBytes, copyFewBytes } from "../base/bytes/bytes.ts";
 import type { SpillFile } from "../base/disk/spill-file.ts";
 import { ByteSpool, SPILL_STEP_BYTES } from "../base/disk/spool.ts";
@@ -23,7 +25,7 @@ import { freeBuffer } from "../base/memory/slab-pool.ts";
 import type { StreamSocket } from "../base/net/stream-socket.ts";
 import { isLarge } from "../execution/reply-memory.ts";
 import type { Statistics } from "../execution/statistics/statistics.ts";
-import { type Effect, type Withdrawal, withdraw } from "../execution/withdraw-replies.ts";
+import { type ReplyEffect, type Withdrawal, withdraw } from "../execution/withdraw-replies.ts";
 import {
   freePiece,
   newHole,
@@ -76,10 +78,11 @@ export class Outbox {
   #passed = 0;
   /** Bytes at the start of the buffer that tag() has processed. */
   #tagged = 0;
-  /** Ends and effects of the replies from the first waiting one on, oldest first. An end is a `position`. */
+  /** Ends, effects and proofs of the replies from the first waiting one on, oldest first. An end is a `position`. */
   readonly #markEnds: number[] = [];
-  readonly #markEffects: Effect[] = [];
-  /** The number of marks; the two arrays may be longer. */
+  readonly #markEffects: ReplyEffect[] = [];
+  readonly #markProofs: number[] = [];
+  /** The number of marks; the arrays may be longer. */
   #markCount = 0;
   #consumed = 0;
   #isSending = false;
@@ -216,8 +219,8 @@ export class Outbox {
     return this.#consumed >= position;
   }
 
-  /** Marks the end of the reply to one command. */
-  mark(effect: Effect): void {
+  /** Marks the end of the reply to one command. The reply is true if frame `proof` of this epoch is ever committed. */
+  mark(effect: ReplyEffect, proof = 0): void {
     // Replies that are never withdrawn share a mark.
     if (
       effect === "none" &&
@@ -226,7 +229,49 @@ export class Outbox {
     )
       this.#markCount--;
     this.#markEnds[this.#markCount] = this.#consumed + this.reply.length;
+    this.#markProofs[this.#markCount] = proof;
     this.#markEffects[this.#markCount++] = effect;
+  }
+
+  /** Called in place of tag() if the commands have left no replies. */
+  dropSilentMarks(): void {
+    if (!this.isGated) this.#dropMarks(this.#markCount);
+  }
+
+  /** Returns the number of writes whose replies wait. */
+  countWaitingWrites(passed: Passed): number {
+    this.#readyBytes(passed);
+    if (!this.isGated) return 0;
+    let count = 0;
+    for (let at = this.#firstWaitingMark; at < this.#markCount; at++)
+      if (this.#markEffects[at] === "write" || this.#markEffects[at] === "beyond") count++;
+    return count;
+  }
+
+  get #firstWaitingMark(): number {
+    const start = this.#consumed + this.#passed;
+    return firstNotBefore(this.#markCount, (at) => this.#markEnds[at]! <= start);
+  }
+
+  /** Lets the waiting replies, and all later ones, wait for passProven() or their withdrawal. Returns true if none has waited. */
+  closeGates(passed: Passed): boolean {
+    this.#readyBytes(passed);
+    const isFirst = !this.isGated;
+    if (isFirst) this.#begin(this.reply.length, 0, 0, passed);
+    this.#gateTags.fill(Number.POSITIVE_INFINITY);
+    return isFirst;
+  }
+
+  /**
+   * Lets the replies leave that the frames up to `last` prove. Returns false if others are left. Either way, withdraw() or
+   * endAtGate() has to follow. REQUIRES: closeGates() was called.
+   */
+  passProven(last: number): boolean {
+    for (let at = this.#firstWaitingMark; at < this.#markCount; at++) {
+      if (this.#markEffects[at] !== "none" && this.#markProofs[at]! > last) return false;
+      this.#passed = this.#markEnds[at]! - this.#consumed;
+    }
+    return true;
   }
 
   /** Tags the replies written since the last call. Returns true if they have to wait and no reply did before. */
@@ -258,7 +303,7 @@ export class Outbox {
   }
 
   /**
-   * Replaces the replies that wait by errors: the outcome of a write is unknown, and a read must be sent again. Holes stay.
+   * Replaces the replies that wait by errors. Holes stay.
    * REQUIRES: all replies are tagged and marked.
    */
   withdraw(withdrawal: Withdrawal, passed: Passed): void {
@@ -532,11 +577,12 @@ export class Outbox {
     this.#markCount -= count;
     if (this.#markCount === 0 && this.#markEnds.length <= KEPT_MARKS) return;
     if (this.#markCount === 0) {
-      this.#markEnds.length = this.#markEffects.length = 0;
+      this.#markEnds.length = this.#markEffects.length = this.#markProofs.length = 0;
       return;
     }
     this.#markEnds.splice(0, count);
     this.#markEffects.splice(0, count);
+    this.#markProofs.splice(0, count);
   }
 }
 

@@ -57,6 +57,7 @@ import { KeyPreview } from "./key-preview.ts";
 import { LocalClient } from "./local-client.ts";
 import { makeMessaging, startMessaging } from "./messaging.ts";
 import { MigrateLinkPool } from "./migrate-links.ts";
+import { OwnDoubts } from "./own-doubts.ts";
 import { Fences } from "./peers/fences.ts";
 import { NodeVisit, type NodeVisitParts } from "./peers/node-visit.ts";
 import { OutcomeSearch } from "./peers/outcome-search.ts";
@@ -129,6 +130,7 @@ export class Server {
   readonly #fences = new Fences(() => this.#context.store.log.epoch);
   readonly #keptReplies = { bytes: 0 };
   readonly #outcomes: OutcomeSearch;
+  readonly #doubts: OwnDoubts | undefined;
   /** Executes units that routing sends to this node itself. */
   #loopback: PeerLink | undefined = undefined;
   #nextId = 1;
@@ -182,15 +184,11 @@ export class Server {
     this.#authority = node && this.#makeAuthority(node);
     this.#readAnswers =
       node?.readIndex && new ReadAnswers(node.readIndex, this.#context, this.#authority!);
-    this.#dispatcher = new Dispatcher({
-      server: this.#context,
-      executor,
-      authority: this.#authority,
-    });
+    const shares = { server: this.#context, authority: this.#authority };
+    this.#dispatcher = new Dispatcher({ ...shares, executor });
     this.#host = new BatchHost({
-      server: this.#context,
+      ...shares,
       dispatcher: this.#dispatcher,
-      authority: this.#authority,
       spiller: new Spiller({ ...options, file: options.spill, sessions: this.#sessions }),
       onOpened: (session) => this.#sessions.add(session),
       onClosed: (session) => this.#onClosed(session),
@@ -204,6 +202,7 @@ export class Server {
     this.#eviction = new ClientEviction({ ...options, clients: this.#clients, statistics });
     this.#troubles = new TroubleLog(logger);
     this.#outcomes = this.#makeOutcomeSearch();
+    this.#doubts = node && new OwnDoubts({ clock, node, context: this.#context });
     this.stalls = new StallWatch(this.#context, options.processMemory);
     this.admission = new ConnectionAdmission(this.#context);
     this.#listeners = this.#makeListeners();
@@ -291,13 +290,13 @@ export class Server {
 
   /**
    * Ends all sessions, since their databases, watches and lanes are those of the other mode. A waiting command must not run: it
-   * could write to another database than its own. Only a client that has asked for the change gets its reply.
+   * could write to another database than its own. Commands that have run are answered, since clients would repeat them.
    */
   #closeForMode(isPlain: boolean): void {
     for (const session of [...this.#sessions]) {
       if (session.isParked && session.lastCommand?.name === "cluster|mode")
         session.closeAfterReplies();
-      else session.kill();
+      else session.closeBeforeNextCommand();
     }
     // The pause was one of all nodes, and CLIENT UNPAUSE now reaches only one.
     if (!isPlain) this.#clients.unpause();
@@ -376,7 +375,7 @@ export class Server {
         this.#readAnswers?.onConfirmed();
         this.onCommitted();
       },
-      onTick: (since) => this.#host.withdrawBefore(since),
+      onTick: (since, writesSince) => this.#host.withdrawOverdue(since, writesSince),
     });
   }
 
@@ -400,7 +399,7 @@ export class Server {
 
   /**
    * Stops the use of the store, because this node has lost its role or the store will be replaced. Waiting replies are
-   * withdrawn, and commands wait for resume(). Resolves when nothing runs on the store. REQUIRES: a node of a cluster.
+   * withdrawn or in doubt, and commands wait for resume(). Resolves when nothing runs on the store. REQUIRES: a node of a cluster.
    */
   async suspend(): Promise<void> {
     const { clock } = this.#options;
@@ -415,7 +414,7 @@ export class Server {
     for (const session of [...this.#sessions]) {
       const isAtWork = session.work.pending !== undefined || scripts.longOf(session) !== undefined;
       session.work.hasLostWriter ||= isAtWork && store.replica === undefined;
-      session.giveUpUncommitted();
+      if (session.beginDoubt()) this.#doubts!.add(session, store.log.epoch);
       session.unblockForRole();
     }
     await Promise.all([isQuiet, isUnfed]);
@@ -549,13 +548,25 @@ export class Server {
     while (clients.count > 0 && clock.monotonicMs() < deadline) {
       await sleep(clock, DRAIN_POLL_MS);
     }
+    this.#giveUpReplies();
+    if (clients.count > 0) await sleep(clock, DRAIN_POLL_MS);
     for (const session of [...clients.all()]) session.kill();
     this.#host.spiller.stop();
     this.#options.spill?.tidy();
     this.#migrateLinks.close();
-    this.#router?.forwarding.stop();
     this.#loopback?.close();
     await savesEnded;
+  }
+
+  /** Answers the commands that still wait for a commit or for another node. Clients would repeat them after a silent end. */
+  #giveUpReplies(): void {
+    if (this.#router === undefined) return;
+    this.#doubts!.stop();
+    this.#router.forwarding.stop();
+    for (const session of [...this.#clients.all()]) {
+      if (session.outbox.isGated) session.withdraw();
+      session.sendNow();
+    }
   }
 
   #onData(session: Session, chunk: Buffer): boolean {

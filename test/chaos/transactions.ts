@@ -30,6 +30,8 @@ const AUDIT_MS_MAX = 60_000;
 const PAUSE_MS = 150;
 const FAULTS_SHOWN = 10;
 const SELECT_QUEUES = ["SELECT", `${DATABASES.at(-1)}`];
+/** A write in doubt. The callers take the end of the connection for that. */
+const IN_DOUBT = /^-UNKNOWN the (command|write|primary) /;
 /** A request that has lost two writers is answered with an error. */
 const NEVER_TOLD =
   /^-(?:MOVED|CROSSSLOT|CLUSTERDOWN|READONLY|(?:ERR|UNKNOWN)(?! two writers| data on the disk)) /;
@@ -129,6 +131,10 @@ export class Transactions {
 
   async #send({ host }: LabNode, socket: RespSocket, commands: readonly (readonly string[])[]) {
     const replies = await Promise.all(commands.map((words) => socket.call(words)));
+    if (replies.some((reply) => typeof reply === "string" && IN_DOUBT.test(reply))) {
+      socket.close();
+      throw new Error("a write is in doubt");
+    }
     for (const [at, reply] of replies.entries())
       if (typeof reply === "string" && NEVER_TOLD.test(reply))
         this.#faults.push(`${host} answers ${commands[at]![0]} with ${reply}`);

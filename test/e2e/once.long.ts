@@ -1,4 +1,4 @@
-/** Stock ioredis at a replica of real processes, while the primary is killed or falls silent; and the tools on its log. */
+/** Stock ioredis at a replica of real processes, while the primary is killed; at a primary whose replicas stall; and the tools on its log. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -107,6 +107,31 @@ test("pipelines with transactions, scripts and long values get their true replie
     ["GET", `own${at}`],
   ]);
   expect(await cluster.writer.pipeline(reads)).toEqual(counts.flatMap((each) => ["OK", `${each}`]));
+});
+
+test("the primary's own clients count once and stay connected while its replicas stall", async () => {
+  const { writer, nodes } = cluster;
+  const clients = Array.from({ length: CONNECTIONS }, () => new Redis(writer.port, "127.0.0.1"));
+  let closes = 0;
+  for (const redis of clients) redis.on("close", () => closes++);
+  await Promise.all(clients.map((redis) => redis.ping()));
+  await writer.ask("CONFIG", "SET", "cluster-quorum-timeout", "2000");
+  for (const node of nodes.slice(1)) node.signal("SIGSTOP");
+  const calls = Promise.allSettled(clients.map((redis) => redis.incr("stalled")));
+  try {
+    // This read is given up after cluster-quorum-timeout.
+    await until("a read times out", async () => `${await writer.ask("GET", "stalled")}`[0] === "-");
+  } finally {
+    for (const node of nodes.slice(1)) node.signal("SIGCONT");
+  }
+  const outcomes = await calls;
+  await writer.ask("CONFIG", "SET", "cluster-quorum-timeout", "30000");
+  expect(closes).toBe(0);
+  for (const redis of clients) redis.disconnect();
+  // A call that arrives after the lease has ended is not begun.
+  const errors = outcomes.flatMap((each) => (each.status === "rejected" ? [`${each.reason}`] : []));
+  expect(errors.filter((error) => !error.includes("NOREPLICAS"))).toEqual([]);
+  expect(await writer.ask("GET", "stalled")).toBe(`${CONNECTIONS - errors.length}`);
 });
 
 /** Returns the output of a tool that ends with `status`. */

@@ -124,7 +124,7 @@ test("a write waits while the role is handed over, and is refused after a time w
   expect(await answer()).toBe("$1\r\n1\r\n");
 });
 
-test("at a step-down reads are to be tried again, writes are unknown, and commands wait for the next store", async () => {
+test("at a step-down reads are to be tried again, writes are unknown unless a successor shows, and commands wait for the next store", async () => {
   node.authority.isLeaseValid = false;
   for (const words of [
     ["GET", "a"],
@@ -137,6 +137,7 @@ test("at a step-down reads are to be tried again, writes are unknown, and comman
     send(...words);
   await until(() => node.authority.rounds.length > 0);
   await node.server.suspend();
+  node.config.set([["cluster-quorum-timeout", "100"]]);
   const replies = [];
   for (let count = 0; count < 6; count++) replies.push((await answer()).split(" ")[0]);
   expect(replies).toEqual([
@@ -152,6 +153,16 @@ test("at a step-down reads are to be tried again, writes are unknown, and comman
   expect(await silence()).toBe(true);
   node.server.resume(node.store);
   expect(await late()).toBe("$1\r\n1\r\n");
+});
+
+test("a server that stops answers a write that is not confirmed, before it closes the connection", async () => {
+  node.authority.isLeaseValid = false;
+  send("INCR", "a");
+  await until(() => node.authority.rounds.length > 0);
+  const stopped = node.server.stop();
+  cluster.clock.shiftMs += 5000;
+  expect(await answer()).toStartWith("-UNKNOWN ");
+  await stopped;
 });
 
 test("a round that ends after the step-down answers nothing", async () => {

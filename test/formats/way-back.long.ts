@@ -326,34 +326,35 @@ test("finalize knows that a primary has closed the way back, also if all nodes a
   }
 });
 
-test.each([
-  ["sharded", [expect.stringMatching(/^-UNKNOWN /), "PONG"]],
-  ["plain", []],
-])("FINALIZE answers with the format only when that is committed: %s", async (mode, inDoubt) => {
-  const flags = ["--cluster-mode", mode, "--cluster-zookeeper-session-timeout", "10000"];
-  await found({ sets: 1, nodesPerSet: 2, writeQuorum: 2, flags }, ["new", "old"]);
-  await upgradeByStop(cluster.nodes[1]!);
-  const writer = await cluster.writerOf("a");
-  const replica = cluster.nodes.find((node) => node !== writer)!;
-  const finalize = () => writer.pipeline([["FINALIZE"], ["PING"]]);
-  await writer.ask("CONFIG", "SET", "cluster-quorum-timeout", "300");
-  replica.signal("SIGSTOP");
-  try {
-    expect(await finalize()).toEqual(inDoubt);
-    expect(formatOf(replica)).toBeLessThan(NEW_FORMAT);
-    // Writes are refused for the silent quorum before the node counts as down.
-    const refusal = [expect.stringContaining(`:${replica.port} is down`), "PONG"];
-    await until("the node counts as down", async () => {
-      expect([inDoubt, refusal]).toContainEqual(await finalize());
-      return `${await writer.askMap("NODES")}`.includes("fail");
-    });
-    expect(await finalize()).toEqual(refusal);
-  } finally {
-    replica.signal("SIGCONT");
-  }
-  await until("it is committed", async () => (await writer.ask("FINALIZE")) === NEW_FORMAT);
-  expect(finalized()).toEqual([true, true]);
-});
+test.each(["sharded", "plain"])(
+  "FINALIZE answers with the format only when that is committed: %s",
+  async (mode) => {
+    const inDoubt = [expect.stringMatching(/^-UNKNOWN /), "PONG"];
+    const flags = ["--cluster-mode", mode, "--cluster-zookeeper-session-timeout", "10000"];
+    await found({ sets: 1, nodesPerSet: 2, writeQuorum: 2, flags }, ["new", "old"]);
+    await upgradeByStop(cluster.nodes[1]!);
+    const writer = await cluster.writerOf("a");
+    const replica = cluster.nodes.find((node) => node !== writer)!;
+    const finalize = () => writer.pipeline([["FINALIZE"], ["PING"]]);
+    await writer.ask("CONFIG", "SET", "cluster-quorum-timeout", "300");
+    replica.signal("SIGSTOP");
+    try {
+      expect(await finalize()).toEqual(inDoubt);
+      expect(formatOf(replica)).toBeLessThan(NEW_FORMAT);
+      // Writes are refused for the silent quorum before the node counts as down.
+      const refusal = [expect.stringContaining(`:${replica.port} is down`), "PONG"];
+      await until("the node counts as down", async () => {
+        expect([inDoubt, refusal]).toContainEqual(await finalize());
+        return `${await writer.askMap("NODES")}`.includes("fail");
+      });
+      expect(await finalize()).toEqual(refusal);
+    } finally {
+      replica.signal("SIGCONT");
+    }
+    await until("it is committed", async () => (await writer.ask("FINALIZE")) === NEW_FORMAT);
+    expect(finalized()).toEqual([true, true]);
+  },
+);
 
 test("a format that only a former primary has got does not count as finalized", async () => {
   const flags = [

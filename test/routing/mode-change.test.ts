@@ -85,6 +85,21 @@ describe.each([
     );
   });
 
+  test("gets the replies of the commands that have run before a change closes it", async () => {
+    const { authority, server } = fixture.cluster.writer(0);
+    const client = await connect();
+    authority.isLeaseValid = false;
+    const replies = ask(client, "INCR a", "BLPOP q 0", "INCR a");
+    await until("a round", () => Promise.resolve(authority.rounds.length > 0));
+    fixture.cluster.members[connect === writer ? 0 : 1]!.topology.setMode("sharded");
+    authority.isLeaseValid = true;
+    for (const end of authority.rounds.splice(0)) end(true);
+    const [first, , last] = await replies;
+    expect([first, last]).toEqual([":1\r\n", CLOSED]);
+    expect(server.context.blockedClients.count).toBe(0);
+    expect(await ask(await writer(), "GET a")).toEqual([bulk("1")]);
+  });
+
   test("is closed by a change, which ends a pause without running its waiting command", async () => {
     const [idle, paused, operator] = [await connect(), await connect(), await writer()];
     await ask(idle, "WATCH a");

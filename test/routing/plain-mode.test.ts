@@ -27,6 +27,12 @@ describe.each([...KINDS])("a plain cluster, with links in %s", (kind) => {
     for (const { config } of fixture.cluster.members)
       config.set([["cluster-write-in-doubt", value]]);
   };
+  /** No successor ever tells this writer the outcome of its writes. */
+  const giveUpSoon = () => {
+    const { config } = fixture.cluster.writer(0);
+    config.set([["cluster-quorum-timeout", "100"]]);
+    return { [Symbol.dispose]: () => config.set([["cluster-quorum-timeout", "5000"]]) };
+  };
   beforeAll(async () => {
     fixture = await RoutingFixture.plain(kind);
   });
@@ -34,7 +40,7 @@ describe.each([...KINDS])("a plain cluster, with links in %s", (kind) => {
   beforeEach(async () => {
     fixture.renew();
     fixture.cluster.elect(0, 0);
-    setDoubt("auto");
+    setDoubt("error");
     expect(await ask(await writer(), "FLUSHALL")).toEqual([OK]);
   });
 
@@ -329,7 +335,9 @@ describe.each([...KINDS])("a plain cluster, with links in %s", (kind) => {
     expect(replies[1]).toStartWith("-TRYAGAIN");
   });
 
-  describe("a write in doubt", () => {
+  describe("a write in doubt, with cluster-write-in-doubt close", () => {
+    beforeEach(() => setDoubt("close"));
+
     test("ends the connection after the earlier replies, and no later command runs", async () => {
       const { links } = fixture.cluster;
       links.modes.set(writerId(), "lose-reply");
@@ -385,7 +393,8 @@ describe.each([...KINDS])("a plain cluster, with links in %s", (kind) => {
       expect(await ask(await replica(), "BRPOP q 1")).toEqual([CLOSED]);
     });
 
-    test("ends it for a write without a reply, too", async () => {
+    test("ends it for a write without a reply, whatever is set", async () => {
+      setDoubt("error");
       fixture.cluster.links.modes.set(writerId(), "lose-request");
       const client = await replica();
       sendSilently(client, "INCR", "a");
@@ -394,6 +403,8 @@ describe.each([...KINDS])("a plain cluster, with links in %s", (kind) => {
 
     test("ends it at a writer that loses its role before a write without a reply is committed", async () => {
       const { server, store } = fixture.cluster.writer(0);
+      setDoubt("error");
+      using _ = giveUpSoon();
       const [silent, answered] = [await writer(), await writer()];
       await ask(answered, "SET b 1");
       const { committed } = store;
@@ -427,6 +438,7 @@ describe.each([...KINDS])("a plain cluster, with links in %s", (kind) => {
       const replies = ask(client, "GET a", "INCR a");
       await until("a round", () => Promise.resolve(authority.rounds.length > 0));
       await server.suspend();
+      using _ = giveUpSoon();
       authority.isLeaseValid = true;
       server.resume(store);
       for (const end of authority.rounds.splice(0)) end(true);

@@ -61,7 +61,7 @@ import {
   lookup,
   lookupSubcommand,
 } from "../table/command-table.ts";
-import { type Effect, WITHDRAWN_FROM_PEER } from "../withdraw-replies.ts";
+import { type Effect, type ReplyEffect, WITHDRAWN_FROM_PEER } from "../withdraw-replies.ts";
 import { isCrossProtocol, unknownCommand, unknownSubcommand } from "./error-text.ts";
 import { brakeFor } from "./slot-brakes.ts";
 import { loadUpcoming } from "./upcoming-keys.ts";
@@ -110,7 +110,7 @@ export class Dispatcher {
   readonly #authority: NodeAuthority | undefined;
   slowLogMicros = 10_000;
   /** What the reply to the last command reveals. */
-  effect: Effect = "none";
+  effect: ReplyEffect = "none";
   #warnedMs = Number.NEGATIVE_INFINITY;
   readonly #damages = new Set<string>();
 
@@ -286,7 +286,7 @@ export class Dispatcher {
       long.takeBack();
       return false;
     }
-    this.effect = effect;
+    this.effect = replyEffectOf(client, client.lastCommand!, effect);
     return true;
   }
 
@@ -615,7 +615,7 @@ export class Dispatcher {
     const isExempt = spec.raisesFormat || (spec.name === "exec" && client.isWatchBroken);
     const held =
       effect === "write" && !isExempt ? this.#authority.admit(client) : this.#authority.admitRead();
-    if (held === undefined) this.effect = effect;
+    if (held === undefined) this.effect = replyEffectOf(client, spec, effect);
     return held;
   }
 
@@ -822,6 +822,18 @@ const refusalText = ({ work }: RunningClient, error: string): string =>
   work.isInDoubt
     ? `UNKNOWN other replica sets may have the change, and then all get it; repeat the command. This node has refused it: ${error}`
     : error;
+
+const outlastsUnit = (spec: CommandSpec): boolean =>
+  spec.actsBeyondUnit || spec.changesConnection || spec.needsOwnConnection;
+
+/** Another node decides for itself which of its commands it repeats. */
+const replyEffectOf = (client: RunningClient, spec: CommandSpec, effect: Effect): ReplyEffect => {
+  const isBeyond =
+    spec.name === "exec"
+      ? client.transaction?.specs.some(outlastsUnit) === true
+      : effect === "write" && (spec.actsBeyondUnit || spec.raisesFormat || client.work.isInDoubt);
+  return isBeyond && client.routing?.isPeer !== true ? "beyond" : effect;
+};
 
 /** Whether the command is a write, or an EXEC with a write. */
 const mayWrite = (client: RunningClient, spec: CommandSpec): boolean => {

@@ -10,13 +10,13 @@
  */
 import type { Timer } from "../../base/clock.ts";
 import type { Topology, TopologySet } from "../../cluster/topology.ts";
+import { DOUBT_MS_MAX } from "../../execution/node-authority.ts";
 import { askNode, type ForwardOutcome, type ForwardUnit } from "../forward-unit.ts";
 import { LaneUnit } from "../lane.ts";
 import { isSameOwner } from "../lost-owners.ts";
 import { type FloorParts, Floors, type ReceiptTerms, takesQuestions } from "./floors.ts";
 import { decodeAnswer, encodeQuestion, QUESTION_NUMBERS_MAX } from "./outcome-messages.ts";
 
-const DOUBT_MS_MAX = 30_000;
 const RETRY_MS = 100;
 /** A deposed writer that runs has refused its units by then. A silent one would keep them until its link ends, after 5 s. */
 const RECALL_MS = 250;

@@ -1,8 +1,9 @@
 /**
- * The two questions by which a forwarder learns what has become of its commands. Each is a unit of its own kind (unit-codec.ts).
+ * The questions by which a node learns what has become of its commands. Each is a unit of the named kind (unit-codec.ts).
  *
  *   kind       question                                answer
  *   floor      one byte, which is ignored              epoch, index: of the writer's newest frame. The index is 0 without receipts
+ *   floor      an epoch that has ended                 the last frame of it that the set has kept. Version 0.14.0 answers its floor
  *   outcomes   sender, epoch, floor, command numbers   a verdict (1 byte), and an entry for each command that the log has
  *
  * Numbers have 6 bytes, little-endian. Entries are those of base/record/receipt.ts, with the count 1, and never short.
@@ -62,6 +63,14 @@ function decodeNumbers(bytes: Buffer, min: number, max: number): number[] | unde
   const length = bytes.length / NUMBER_BYTES;
   if (!Number.isInteger(length) || length < min || length > max) return undefined;
   return Array.from({ length }, (_, at) => uint48At(bytes, at * NUMBER_BYTES));
+}
+
+export function encodeNumber(number: number): Buffer {
+  return encodeNumbers([number]);
+}
+
+export function decodeNumber(bytes: Buffer): number | undefined {
+  return decodeNumbers(bytes, 1, 1)?.[0];
 }
 
 export function encodeFloor({ epoch, index }: ToldFloor): Buffer {

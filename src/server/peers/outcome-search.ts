@@ -122,6 +122,12 @@ export class OutcomeSearch {
     return { epoch, index: store.receipts.isOn ? openIndex - 1 : 0 };
   }
 
+  /** See endOfEpoch(). Undefined unless this node serves as the writer. */
+  endOf(epoch: number): number | undefined {
+    const store = this.#parts.servedStore();
+    return store && endOfEpoch(store, epoch);
+  }
+
   ask(question: OutcomeQuestion, answered: Answered): void {
     const { clock, fences, servedStore, onFatal } = this.#parts;
     const store = servedStore();
@@ -191,6 +197,21 @@ export class OutcomeSearch {
     }
     return true;
   }
+}
+
+/**
+ * Returns the last frame of `epoch` that the set has kept, or 0 if it has none. That is final once a frame of a later epoch is
+ * committed (I3, I5). Returns undefined until then.
+ */
+export function endOfEpoch({ log, committed }: Store, epoch: number): number | undefined {
+  const runs = log.epochRuns;
+  const at = runs.findIndex((run) => run.epoch > epoch);
+  const next = runs[at];
+  if (next === undefined || next.first > committed) return undefined;
+  const before = runs[at - 1]?.epoch;
+  // Frames of forgotten epochs count as epoch 0.
+  if (before === 0) return undefined;
+  return before === epoch ? next.first - 1 : 0;
 }
 
 function unlessOfDisk(error: unknown): undefined {

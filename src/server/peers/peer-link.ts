@@ -26,7 +26,13 @@ import {
   REFUSED,
   UNWATCHED,
 } from "../../routing/forward-unit.ts";
-import { decodeQuestion, encodeAnswer, encodeFloor } from "../../routing/once/outcome-messages.ts";
+import {
+  decodeNumber,
+  decodeQuestion,
+  encodeAnswer,
+  encodeFloor,
+  encodeNumber,
+} from "../../routing/once/outcome-messages.ts";
 import { isTicket } from "../../routing/wait-messages.ts";
 import type { Session } from "../session/session.ts";
 import type { SessionHost } from "../session/session-state.ts";
@@ -138,12 +144,19 @@ export class PeerLink {
     const { outcomes } = this.#parts;
     const reply = (bytes: Buffer | undefined) =>
       unit.settle(bytes === undefined ? REFUSED : { kind: "reply", bytes });
+    const bytes = unit.bytes[0]!.subarray(unit.start, unit.end);
+    const epoch = decodeNumber(bytes);
+    if (unit.kind === "floor" && epoch !== undefined) {
+      const end = outcomes.endOf(epoch);
+      reply(end === undefined ? undefined : encodeNumber(end));
+      return;
+    }
     if (unit.kind === "floor") {
       const { floor } = outcomes;
       reply(floor && encodeFloor(floor));
       return;
     }
-    const question = decodeQuestion(unit.bytes[0]!.subarray(unit.start, unit.end));
+    const question = decodeQuestion(bytes);
     if (question === undefined) reply(undefined);
     else outcomes.ask(question, (answer) => reply(answer && encodeAnswer(answer)));
   }

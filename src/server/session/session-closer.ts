@@ -29,7 +29,7 @@ export class SessionCloser {
   /** Called when the client has closed its sending side. */
   onEnd(): void {
     this.#session.hasEnded = true;
-    this.#leaveWait();
+    this.leaveWait();
     this.#session.settle();
   }
 
@@ -37,11 +37,12 @@ export class SessionCloser {
   lookForEnd(): void {
     const session = this.#session;
     if (!session.reader.isBehind || !session.isBlocked) return;
-    if (session.hasLeft) this.#leaveWait();
+    if (session.hasLeft) this.leaveWait();
     else session.reader.adjust();
   }
 
-  #leaveWait(): void {
+  /** Ends the wait of a command that blocks, or that CLIENT PAUSE holds. */
+  leaveWait(): void {
     const session = this.#session;
     session.host.server.clients.leavePause(session);
     session.unblock?.("timeout");
@@ -60,7 +61,7 @@ export class SessionCloser {
     // The last bytes came without regard to the room.
     if (account.isFlooded && !spiller.hasRoom()) session.spool.clear();
     session.hasEnded = true;
-    this.#leaveWait();
+    this.leaveWait();
     // This call may come within a write to the socket.
     server.clock.immediate(() => session.onDrain());
   }

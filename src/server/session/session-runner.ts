@@ -33,7 +33,7 @@ export class SessionRunner {
   #status: ParseStatus = ParseStatus.INCOMPLETE;
   /** See ScheduledSession. */
   briefScore = 0;
-  /** Whether the command that waits will not run again, since its client has left. */
+  /** Whether the command that waits will not run again. If another node has run it, it still gets that reply. */
   isDropped = false;
 
   constructor(session: RunSession) {
@@ -248,7 +248,8 @@ export class SessionRunner {
     }
     session.closer.lookForEnd();
     // No command runs after one in doubt: what a connection has done is a prefix of what it has sent.
-    if (session.isClosed || session.outbox.hasEnd || this.isDropped) {
+    const isDropped = this.isDropped && session.routing?.answer === undefined;
+    if (session.isClosed || session.outbox.hasEnd || isDropped) {
       session.work.abandon();
       session.request = NO_REQUEST;
       session.state = "input";

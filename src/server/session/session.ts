@@ -14,7 +14,12 @@ import { addressOf } from "../../base/text/typed-words.ts";
 import { NO_USER, type User } from "../../execution/access/user.ts";
 import type { ServerContext } from "../../execution/handler.ts";
 import { ReplyBudget } from "../../execution/reply-memory.ts";
-import { WITHDRAWN, WITHDRAWN_FROM_PEER } from "../../execution/withdraw-replies.ts";
+import {
+  LOST,
+  WITHDRAWN,
+  WITHDRAWN_FROM_PEER,
+  type Withdrawal,
+} from "../../execution/withdraw-replies.ts";
 import type { Piece, ReplyWriter } from "../../resp/reply-writer.ts";
 import type { Request } from "../../resp/request.ts";
 import { endsInDoubt } from "../../routing/write-in-doubt.ts";
@@ -37,8 +42,10 @@ export class Session extends SessionCore {
   #user: User;
   /** Whether a change of the node's role has ended a blocking command that is still to be answered. */
   #isUnblocked = false;
-  /** Highest tag of the batches that had no reply to hold back, as under CLIENT REPLY OFF. */
+  /** Highest tag of the commands whose reply was dropped, as under CLIENT REPLY OFF. */
   #silentTag = 0;
+  /** Set while the outcome of the client's writes is looked for (own-doubts.ts). No command runs until it resolves. */
+  doubt: PromiseWithResolvers<void> | undefined = undefined;
   /** Memory of the client when ClientEviction last counted it. */
   takenBytes = 0;
   /** Called whenever the session has stopped running; undefined unless input of another node waits for that. */
@@ -158,6 +165,18 @@ export class Session extends SessionCore {
     this.closer.endIfDone();
   }
 
+  /** As closeAfterReplies(), but the command that waits does not run either. Ends the session at once unless replies are due. */
+  closeBeforeNextCommand(): void {
+    const { outbox, routing } = this;
+    if (routing?.isPeer === true || outbox.isBlocked || (outbox.isEmpty && !this.hasForwarded)) {
+      this.kill();
+      return;
+    }
+    this.dropParked();
+    this.closer.leaveWait();
+    this.closer.endIfDone();
+  }
+
   /** Sends the replies that may leave, and then runs the commands that have waited for this. */
   sendNow(): void {
     // During a batch its replies are not tagged yet and may be taken back. They are sent at its end.
@@ -178,25 +197,64 @@ export class Session extends SessionCore {
   /** Withdraws the replies that wait, since their frames may never be committed. REQUIRES: the session is not running. */
   withdraw(): void {
     assert(this.state !== "running", "replies withdrawn from a session that runs");
+    const { outbox, host } = this;
     const isPeer = this.routing?.isPeer === true;
     this.routing?.receipts?.refuseRest();
-    if (!this.#endsInDoubt)
-      this.outbox.withdraw(isPeer ? WITHDRAWN_FROM_PEER : WITHDRAWN, this.host);
+    if (!isPeer) host.server.cluster!.router.countDoubts(outbox.countWaitingWrites(host), false);
+    const isSilent = this.doubt !== undefined && this.#silentTag > 0;
+    this.#giveUp(isPeer ? WITHDRAWN_FROM_PEER : WITHDRAWN, this.#endsInDoubt(isSilent));
+  }
+
+  /** Whether the session has replies of writes that are not committed. Another node looks for the outcomes of its own. */
+  get awaitsOutcome(): boolean {
+    if (this.routing?.isPeer === true) return false;
+    return this.doubt !== undefined || this.outbox.countWaitingWrites(this.host) > 0;
+  }
+
+  /**
+   * Called when the frames that are not committed may never be, since the node's role changes. Returns true if the replies now
+   * wait for endDoubt(). Otherwise they are withdrawn, or were in doubt before.
+   */
+  beginDoubt(): boolean {
+    const { outbox, host } = this;
+    if (this.doubt !== undefined) return false;
+    if (this.#silentTag <= host.committed) this.#silentTag = 0;
+    if (!this.awaitsOutcome && this.#silentTag === 0) {
+      if (outbox.isGated) this.withdraw();
+      return false;
+    }
+    this.doubt = Promise.withResolvers();
+    if (outbox.closeGates(host)) host.gate(this);
+    return true;
+  }
+
+  /** Sends the replies that the frames up to `last` prove, and refuses the others. REQUIRES: the session is not running. */
+  endDoubt(last: number): void {
+    const { outbox, host } = this;
+    host.server.cluster!.router.countDoubts(outbox.countWaitingWrites(host), true);
+    const isSilentLost = this.#silentTag > last;
+    const areProven = !this.isClosed && !isSilentLost && outbox.passProven(last);
+    this.#giveUp(LOST, !areProven && this.#endsInDoubt(isSilentLost));
+  }
+
+  /** Replaces the replies that still wait, or ends the connection in their place. */
+  #giveUp(withdrawal: Withdrawal, ends: boolean): void {
+    if (!ends) this.outbox.withdraw(withdrawal, this.host);
     else if (this.outbox.endAtGate(this.host)) this.isClosing = true;
+    if (this.doubt !== undefined) this.#silentTag = 0;
+    this.doubt?.resolve();
+    this.doubt = undefined;
     this.release();
   }
 
-  /** Called when the frames that are not committed may never be, since the node's role changes. */
-  giveUpUncommitted(): void {
-    if (this.outbox.isGated) this.withdraw();
-    else if (this.#silentTag > this.host.committed && this.#endsInDoubt)
-      this.endAt(this.reply.openHole());
-    this.#silentTag = 0;
+  #endsInDoubt(isSilent: boolean): boolean {
+    return endsInDoubt(this.host.server.config, this, isSilent);
   }
 
-  get #endsInDoubt(): boolean {
-    const { config, cluster } = this.host.server;
-    return cluster !== undefined && endsInDoubt(config, cluster.topology, this);
+  override dropReply(start: number): void {
+    super.dropReply(start);
+    if (this.routing?.isPeer !== true)
+      this.#silentTag = Math.max(this.#silentTag, this.host.batchTag);
   }
 
   /** Ends the wait of WAIT and its like because the node's role changes. Waits for elements go on. */
@@ -284,7 +342,7 @@ export class Session extends SessionCore {
   flush(tag: number, round: number): void {
     const { outbox, host } = this;
     if (outbox.isEmpty) {
-      this.#silentTag = Math.max(this.#silentTag, tag);
+      outbox.dropSilentMarks();
       return;
     }
     if (outbox.tag(tag, round, host)) host.gate(this);

@@ -1,5 +1,7 @@
 /** Forwarded writes whose link breaks, between two servers with real stores and sockets. */
+
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from "bun:test";
+import { UNKNOWN_REPLY } from "../../../src/routing/write-in-doubt.ts";
 import { SEGMENT_FULL } from "../../../src/store/units/interrupt.ts";
 import { until } from "../../support/dkv-cluster.ts";
 import { RawConnection } from "../../support/raw-connection.ts";
@@ -251,7 +253,7 @@ test("a transaction that acts beyond its unit is not repeated", async () => {
   const { unknownWrites } = counts();
   links.losses.push("request");
   const replies = await ask(client, "MULTI", "INCR n", "CONFIG RESETSTAT", "EXEC");
-  expect(replies[3]).toBe("(closed)");
+  expect(replies[3]).toStartWith("-UNKNOWN ");
   expect(counts().unknownWrites).toBe(unknownWrites + 1);
 });
 
@@ -263,7 +265,7 @@ test("a write whose frames are deleted stays in doubt, and is counted", async ()
   links.losses.push("reply");
   const replies = await ask(client, "INCR n");
   log.readFrames = readFrames;
-  expect(replies).toEqual(["(closed)"]);
+  expect(replies).toEqual([`${UNKNOWN_REPLY}`]);
   expect(counts().unknownWrites).toBe(unknownWrites + 1);
   expect(await ask(direct, "GET n")).toEqual([bulk("1")]);
 });
@@ -274,6 +276,6 @@ test("a writer of an earlier version gets no numbers, and its lost replies stay 
   cluster.tellAll();
   const { questionCount } = links;
   links.modes.set(writer.id, "lose-reply");
-  expect(await ask(client, "INCR n")).toEqual(["(closed)"]);
+  expect(await ask(client, "INCR n")).toEqual([`${UNKNOWN_REPLY}`]);
   expect(links.questionCount).toBe(questionCount);
 });

@@ -97,9 +97,11 @@ test("a message is dropped if its node steps down before the write is committed"
   const commit = holdCommits(writer);
   await runAt(writer, publisher, `SET ${lab.here} v`, "PUBLISH c lost");
   await writer.server.suspend();
+  writer.config.set([["cluster-quorum-timeout", "100"]]);
   writer.server.resume(writer.store);
   commit();
   expect(await publisher.reply()).toStartWith("-UNKNOWN");
+  writer.config.set([["cluster-quorum-timeout", "5000"]]);
   expect(await subscriber.drain()).toEqual([]);
   expect(writer.server.context.broker.droppedMessages).toBe(1);
 });

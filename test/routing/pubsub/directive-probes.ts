@@ -337,20 +337,20 @@ const follows = once(async (set) => {
   }
 });
 
-/** Returns the replies to a read and a write while both replicas are stopped. The lease is still valid when the read arrives. */
+/** Returns the reply to a read while both replicas are stopped. The lease is still valid when it arrives. */
 const withoutQuorum = once(async (set) => {
   for (const replica of set.replicas) replica.signal("SIGSTOP");
   try {
-    const [read, write] = await Promise.all([ask(set, "GET a"), ask(set, "SET b 1")]);
-    return { read, write };
+    return await ask(set, "GET a");
   } finally {
     for (const replica of set.replicas) replica.signal("SIGCONT");
   }
 });
-function refuses(value: string, command: "read" | "write", expected: RegExp): Probe {
+/** The read ends its connection only if all of these directives apply. */
+function endsRead(value: string): Probe {
   return {
     value,
-    check: async (set) => expect((await withoutQuorum(set))[command]).toMatch(expected),
+    check: async (set) => expect(await withoutQuorum(set)).toMatch(/closed/),
   };
 }
 
@@ -446,9 +446,9 @@ const OF_THE_PRIMARY = {
   masteruser: { value: "copier", check: follows },
   masterauth: { value: "hush", check: follows },
   "import-skip": { value: "databases", check: follows },
-  "read-mode": refuses("quorum", "read", /^-TRYAGAIN/),
-  "cluster-quorum-timeout": refuses("8000", "write", /^-|closed/),
-  "cluster-write-in-doubt": refuses("error", "write", /^-UNKNOWN/),
+  "read-mode": endsRead("quorum"),
+  "cluster-quorum-timeout": endsRead("8000"),
+  "cluster-write-in-doubt": endsRead("close"),
 };
 
 /** Their probe needs redis-server. */

@@ -31,7 +31,7 @@ export interface Reply {
 
 export interface DoubtWatcher {
   /** Called when commands leave for `server`. The result is called once if the server tells that an outcome is unknown. */
-  watch(server: NetworkHost): (told: string) => void;
+  watch(server: NetworkHost, commands: readonly Command[]): (told: string) => void;
 }
 
 export interface LinkKind {
@@ -54,6 +54,7 @@ export interface LinkKind {
   readonly doubts?: DoubtWatcher | undefined;
 }
 
+export const CONNECTION_END = "the end of its connection";
 const UNKNOWN: Reply = { outcome: "unknown", value: null, movedTo: undefined, node: undefined };
 const REFUSALS =
   /^-(MOVED|TRYAGAIN|CLUSTERDOWN|NOREPLICAS|MISCONF|CROSSSLOT|EXECABORT|OOM|READONLY|ERR two writers|ERR the transaction is larger than|ERR a node of the cluster runs|ERR a member of a sorted set has) /;
@@ -109,7 +110,7 @@ export class ClientLink {
         },
         onClose: (reason) => {
           timer.cancel();
-          if (reason === "ended") this.#tellDoubt("the end of its connection");
+          if (reason === "ended") this.#tellDoubt(CONNECTION_END);
           resolve(false);
           this.#end();
         },
@@ -149,7 +150,8 @@ export class ClientLink {
   async #exchange(commands: readonly Command[]): Promise<Reply[]> {
     this.#replies = [];
     this.#wanted = commands.length;
-    if (this.isOpen) this.#onDoubt = this.#kind.doubts?.watch(this.#connection.peer!.host);
+    if (this.isOpen)
+      this.#onDoubt = this.#kind.doubts?.watch(this.#connection.peer!.host, commands);
     await new Promise<void>((resolve) => {
       const timer = this.#life.clock.after(this.#timeoutMs, () => this.#end());
       this.#onDone = () => {

@@ -237,6 +237,7 @@ export class ClusterNodes {
       host: this.hosts.get(life.name) ?? life.name,
       slotHash: swarm.slotHash,
       endsInDoubt: swarm.endsInDoubt,
+      quorumTimeoutMs: swarm.quorumTimeoutMs,
       holdsUnits: swarm.holdsUnits === true,
       hasUsers: swarm.hasUsers === true,
       spreadsPrimaries: swarm.spreadsPrimaries === true,

@@ -72,6 +72,7 @@ export interface ServerOptions {
   readonly shape: SetShape;
   readonly slotHash: SlotHash;
   readonly endsInDoubt: boolean;
+  readonly quorumTimeoutMs?: number | undefined;
   readonly holdsUnits: boolean;
   readonly hasUsers: boolean;
   readonly triesLinks: boolean;
@@ -114,7 +115,8 @@ const DEFERS_OFTEN = { creditBytes: 8, crowdedBytes: 4 * KIB };
 const CUTS_OFTEN = { wholeBytesMax: 12 };
 const RUN_ID = "0".repeat(40);
 /** What must hold is over sooner with a short wait for the quorum. */
-const ARGUMENTS = "--bind 127.0.0.1 --maxmemory 256mb --cluster-quorum-timeout 1000".split(" ");
+export const QUORUM_TIMEOUT_MS = 1000;
+const ARGUMENTS = "--bind 127.0.0.1 --maxmemory 256mb".split(" ");
 const USERS = ["--user", "default on nopass ~* &* +@all -latency"];
 const USERS_TIMEOUT_MS = 1000;
 
@@ -273,10 +275,11 @@ export class ClusterServer {
   }
 
   #arguments(): string[] {
-    const { shape, endsInDoubt } = this.#options;
-    if (shape.mode !== "plain") return ARGUMENTS;
-    const doubt = endsInDoubt ? "auto" : "error";
-    return [...ARGUMENTS, "--databases", `${DATABASE_COUNT}`, "--cluster-write-in-doubt", doubt];
+    const { shape, endsInDoubt, quorumTimeoutMs = QUORUM_TIMEOUT_MS } = this.#options;
+    const common = [...ARGUMENTS, "--cluster-quorum-timeout", `${quorumTimeoutMs}`];
+    if (shape.mode !== "plain") return common;
+    const doubt = endsInDoubt ? "close" : "error";
+    return [...common, "--databases", `${DATABASE_COUNT}`, "--cluster-write-in-doubt", doubt];
   }
 
   #openPeerPort(nodeId: string): SimPeerPort {
@@ -390,7 +393,7 @@ export class ClusterServer {
     return this.#server?.context.cluster?.router.counts.confirmedReads ?? 0;
   }
 
-  /** The metric of forwarded writes whose outcome has stayed unknown. */
+  /** The metric of writes whose outcome has stayed unknown. */
   get unknownOutcomes(): number {
     return this.#server!.context.cluster!.router.counts.unknownWrites;
   }

@@ -95,6 +95,8 @@ export interface ClusterSwarm extends Swarm {
   readonly slotHash: SlotHash;
   /** A write in doubt ends its connection; else it is answered UNKNOWN. */
   readonly endsInDoubt: boolean;
+  /** In place of QUORUM_TIMEOUT_MS. */
+  readonly quorumTimeoutMs?: number;
   /** Whether every transaction and script runs in a held unit, with a pause before each of its commands. */
   readonly holdsUnits?: boolean;
   /** Whether the first node calls itself 0.2.0 until it starts again. No log may take format 3 meanwhile. */

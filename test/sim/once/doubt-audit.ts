@@ -2,15 +2,16 @@
  * Judges each unknown outcome that a client gets from a node that is still alive: the reply UNKNOWN, or the end of its connection.
  * A client's own timeout is none. The audit sees only what clients see, and the nodes' logs.
  *
- * A node that was a writer meanwhile may have run the write for its own client, which is promised nothing. Any other node
- * needs one of the reasons of #reasonOf(), and has to count the outcome.
+ * The node needs one of the reasons of #reasonOf(), and has to count the outcome. That holds for a writer's own clients, too.
+ * Only with `cluster-write-in-doubt close` may a node that was a writer end a connection in place of a refusal.
  */
 import { RECEIPT_FORMAT } from "../../../src/base/record/formats.ts";
-import { UNKNOWN_REPLY } from "../../../src/routing/write-in-doubt.ts";
+import { outcomeWaitMs } from "../../../src/execution/node-authority.ts";
+import { LOST, WITHDRAWN } from "../../../src/execution/withdraw-replies.ts";
 import { partsOf } from "../../support/store-parts.ts";
-import type { DoubtWatcher } from "../cluster/client-link.ts";
+import { CONNECTION_END, type Command, type DoubtWatcher } from "../cluster/client-link.ts";
 import type { ClusterNodes } from "../cluster/cluster-nodes.ts";
-import type { ClusterServer } from "../cluster/cluster-server.ts";
+import { type ClusterServer, QUORUM_TIMEOUT_MS } from "../cluster/cluster-server.ts";
 import type { ClusterSwarm } from "../cluster/cluster-swarm.ts";
 import type { NetworkHost } from "../network.ts";
 
@@ -19,7 +20,8 @@ const FLOOR_AGE_MICROS = 5_000_000;
 const SAMPLE_MICROS = 100_000;
 /** A wrong clock ends a time limit earlier. */
 const TIME_SHARE_MIN = 0.7;
-const OF_FORWARDER = UNKNOWN_REPLY.toString().trimEnd();
+const OF_WRITER = WITHDRAWN.write.toString().trimEnd();
+const PARTLY_LOST = LOST.beyond.toString().trimEnd();
 
 export type DoubtReason = "time limit" | "deleted log" | "no receipts" | "other";
 
@@ -31,13 +33,18 @@ interface Sample {
   readonly hasReceipts: boolean;
 }
 
+function selectsInTransaction(commands: readonly Command[]): boolean {
+  const names = commands.map(([name]) => name);
+  return names.includes("MULTI") && names.lastIndexOf("SELECT") > names.indexOf("MULTI");
+}
+
 export class DoubtAudit implements DoubtWatcher {
   readonly #nodes: ClusterNodes;
   readonly #swarm: ClusterSwarm;
   readonly #isStrict: boolean;
   readonly #samples: Sample[] = [];
   readonly #toldBy = new WeakMap<ClusterServer, number>();
-  /** The reason of each unknown outcome at a forwarder. */
+  /** The reason of each unknown outcome. */
   readonly reasons: DoubtReason[] = [];
 
   /** Without `isStrict` it only counts: damaged disks, takeovers and lost ensembles have reasons that it does not know. */
@@ -47,7 +54,7 @@ export class DoubtAudit implements DoubtWatcher {
     this.#swarm = swarm;
   }
 
-  watch(host: NetworkHost): (told: string) => void {
+  watch(host: NetworkHost, commands: readonly Command[]): (told: string) => void {
     const server = this.#nodes.servers.get(host.name);
     const startMicros = host.nowMicros();
     if (server?.life !== host) return () => undefined;
@@ -55,14 +62,16 @@ export class DoubtAudit implements DoubtWatcher {
     const { termCount } = server;
     const wasWriter = server.member?.role === "writer";
     return (told) => {
-      const mayBeDirect = told !== OF_FORWARDER && (wasWriter || server.termCount > termCount);
-      if (host.isAlive && !mayBeDirect) this.#judge(server, told, startMicros);
+      const mayBeDirect = wasWriter || server.termCount > termCount;
+      if (told === CONNECTION_END && this.#swarm.endsInDoubt && mayBeDirect) return;
+      if (told === PARTLY_LOST && selectsInTransaction(commands)) return;
+      if (host.isAlive) this.#judge(server, told, startMicros);
     };
   }
 
   #judge(server: ClusterServer, told: string, startMicros: number): void {
     const what = `${server.name} has stayed up, and its client gets ${told}`;
-    const reason = this.#reasonOf(startMicros, server.life.nowMicros());
+    const reason = this.#reasonOf(told, startMicros, server.life.nowMicros());
     this.reasons.push(reason);
     if (!this.#isStrict) return;
     if (reason === "other") throw new Error(`an unknown outcome without a reason: ${what}`);
@@ -72,13 +81,20 @@ export class DoubtAudit implements DoubtWatcher {
       throw new Error(`an unknown outcome that no metric counts (${reason}): ${what}`);
   }
 
-  #reasonOf(startMicros: number, nowMicros: number): DoubtReason {
+  #reasonOf(told: string, startMicros: number, nowMicros: number): DoubtReason {
     const before = this.#samples.findLast(({ micros }) => micros <= startMicros - FLOOR_AGE_MICROS);
     if (before?.hasReceipts !== true && this.#swarm.hasOlderNode === true) return "no receipts";
+    const waitedMs = (nowMicros - startMicros) / 1000;
+    if (told === PARTLY_LOST) return "other";
+    // A writer needs no log but that of the epochs.
+    if (told === OF_WRITER)
+      return waitedMs >=
+        TIME_SHARE_MIN * outcomeWaitMs(this.#swarm.quorumTimeoutMs ?? QUORUM_TIMEOUT_MS)
+        ? "time limit"
+        : "other";
     const lacksFloor = ({ setId, store }: ClusterServer) =>
       partsOf(store).log.firstIndex > (before?.commitIndexes.get(setId ?? "") ?? 0) + 1;
     if (this.#nodes.up.some((each) => each.termCount > 0 && lacksFloor(each))) return "deleted log";
-    const waitedMs = (nowMicros - startMicros) / 1000;
     return waitedMs >= TIME_SHARE_MIN * this.#swarm.forwardMs ? "time limit" : "other";
   }
 

@@ -1,4 +1,4 @@
-/** Bugs of receipts and fences, each with the schedule that has to find it (schedules.ts). */
+/** Bugs of receipts, fences and doubts, each with the schedule that has to find it (schedules.ts, own-schedules.ts). */
 import type { SourceBug } from "../planted-source.ts";
 
 export interface OnceBug extends SourceBug {
@@ -10,6 +10,8 @@ export interface OnceBug extends SourceBug {
 const WRONG = /book \{/;
 const UNKNOWN = /unknown outcome without a reason|is unknown|is refused/;
 const FENCES = "src/server/peers/fences.ts";
+const SESSION = "src/server/session/session.ts";
+const BATCH = "src/server/batch-host.ts";
 const SEARCH = "src/server/peers/outcome-search.ts";
 
 export const ONCE_BUGS: readonly OnceBug[] = [
@@ -76,5 +78,45 @@ export const ONCE_BUGS: readonly OnceBug[] = [
     wrong: ";",
     schedule: "no quorum returns within the time limit",
     shownBy: /no metric counts/,
+  },
+  {
+    name: "a deposed writer gives its own clients up at once",
+    file: SESSION,
+    correct: "if (!this.awaitsOutcome && this.#silentTag === 0) {",
+    wrong: "if (this.#silentTag === 0) {",
+    schedule: "it pauses and resumes (copied)",
+    shownBy: UNKNOWN,
+  },
+  {
+    name: "a write waits no longer for its quorum than a read",
+    file: BATCH,
+    correct: "if (waitsSinceTick >= writesTick && session.awaitsOutcome) continue;",
+    wrong: "",
+    schedule: "the replicas stall and return",
+    shownBy: UNKNOWN,
+  },
+  {
+    name: "the successor's first frame counts as the last one of the epoch before",
+    file: SEARCH,
+    correct: "before === epoch ? next.first - 1 : 0",
+    wrong: "before === epoch ? next.first : 0",
+    schedule: "its partition heals (lost)",
+    shownBy: /a lost write is done/,
+  },
+  {
+    name: "the successor's commits open the gates of a deposed writer",
+    file: "src/server/outbox.ts",
+    correct: "this.#gateTags.fill(Number.POSITIVE_INFINITY);",
+    wrong: "",
+    schedule: "its partition heals (lost)",
+    shownBy: /a lost write is done/,
+  },
+  {
+    name: "a read counts as confirmed by a frame that was closed before it",
+    file: BATCH,
+    correct: "Math.max(tag, this.#firstIndex)",
+    wrong: "tag",
+    schedule: "it reads without a lease after a write that is kept",
+    shownBy: /gone back in time/,
   },
 ];

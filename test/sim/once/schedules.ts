@@ -9,37 +9,20 @@ import type { Reply } from "../cluster/client-link.ts";
 import type { ClusterServer } from "../cluster/cluster-server.ts";
 import { type ClusterSwarm, pauseHeldUnits } from "../cluster/cluster-swarm.ts";
 import type { EntryKind } from "./own-books.ts";
-import { expectSituation, interruptReceipts, logOf, MOMENTS, type Moment, Scene } from "./scene.ts";
+import { OWN_SCHEDULES } from "./own-schedules.ts";
+import { expectSituation, interruptReceipts, logOf, type Moment, Scene } from "./scene.ts";
+import {
+  atMoments,
+  copies,
+  LANES,
+  PIPELINE,
+  type Schedule,
+  withSingleFrames,
+  withSmallStore,
+} from "./schedule-parts.ts";
 import { allDone, Stage } from "./stage.ts";
 
-export interface Schedule {
-  /** By default odd seeds are plain. */
-  readonly isSharded?: true;
-  adjust?(swarm: ClusterSwarm): ClusterSwarm;
-  play(stage: Stage): void;
-}
-
-/** These travel in one lane. */
-const PIPELINE: readonly EntryKind[] = ["get", "append", "add", "add", "incr", "length", "push"];
-const LANES: readonly (readonly EntryKind[])[] = [
-  PIPELINE,
-  ["mistake", "incr", "claim", "script", "mistake", "size"],
-  ["transaction"],
-  ["update"],
-  ["failing script"],
-];
 const KIB = 1024;
-
-const withSmallStore = (swarm: ClusterSwarm): ClusterSwarm => ({
-  ...swarm,
-  store: { ...swarm.store, segmentCount: 3, cacheBytes: 0, forceAsync: true },
-});
-
-/** Lets a schedule deliver any prefix of the log. */
-const withSingleFrames = (swarm: ClusterSwarm): ClusterSwarm => ({
-  ...swarm,
-  replication: { ...swarm.replication, batchFramesMax: 1, windowFramesMax: 1 },
-});
 
 const withTwoSets = (swarm: ClusterSwarm): ClusterSwarm => ({ ...swarm, initialSets: 2 });
 
@@ -385,17 +368,6 @@ function popIsInDoubt(stage: Stage, moment: Moment, leaves: boolean) {
   if (jobs !== expected) throw new Error(`${jobs} jobs are delivered or left, not ${expected}`);
 }
 
-function atMoments(
-  name: string,
-  play: (stage: Stage, moment: Moment) => void,
-  moments: readonly Moment[] = MOMENTS,
-  rest: Omit<Schedule, "play"> = {},
-): Record<string, Schedule> {
-  const schedule = (moment: Moment): Schedule => ({ ...rest, play: (on) => play(on, moment) });
-  return Object.fromEntries(moments.map((moment) => [`${name} (${moment})`, schedule(moment)]));
-}
-
-const copies = (count: number): EntryKind[] => Array<EntryKind>(count).fill("copy");
 const MIXED: readonly EntryKind[] = ["get", "claim", "incr", "copy", "get", "copy", "claim"];
 const OLDER = {
   isSharded: true,
@@ -472,9 +444,12 @@ export const SCHEDULES: Readonly<Record<string, Schedule>> = {
 };
 
 export function playSchedule(name: string, seed: number, show?: (line: string) => void): void {
-  const schedule = SCHEDULES[name]!;
+  const schedule = SCHEDULES[name] ?? OWN_SCHEDULES[name]!;
   const mode = seed % 2 === 0 || schedule.isSharded === true ? "sharded" : "plain";
-  const stage = new Stage({ ...schedule, seed, mode, show });
+  // A writer's own clients wait for a multiple of this time. It is the product's default.
+  const timeout = name in OWN_SCHEDULES ? { quorumTimeoutMs: 5000 } : {};
+  const adjust = (swarm: ClusterSwarm) => ({ ...(schedule.adjust?.(swarm) ?? swarm), ...timeout });
+  const stage = new Stage({ adjust, seed, mode, show });
   using _ = pauseHeldUnits(stage.swarm);
   schedule.play(stage);
 }

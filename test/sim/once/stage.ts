@@ -46,7 +46,7 @@ function calmSwarm(random: SimRandom, mode: ClusterMode): ClusterSwarm {
   return {
     ...swarm,
     mode,
-    endsInDoubt: mode === "plain",
+    endsInDoubt: false,
     syncPolicy: "always",
     hasRandomTies: false,
     initialSets: 1,
@@ -115,10 +115,14 @@ export class Stage {
     this.until(() => isOver, "time passes");
   }
 
+  healCuts(): void {
+    for (const heal of this.#heals.keys()) heal();
+  }
+
   /** Ends all cuts, starts the nodes that are down, and returns when all have all that is committed. */
   heal(): void {
     const { nodes, swarm } = this;
-    for (const heal of this.#heals.keys()) heal();
+    this.healCuts();
     for (const process of nodes.processes) if (!process.isUp) process.boot();
     const isServed = () => nodes.up.filter(isServing).length === swarm.initialSets;
     const areUp = () => nodes.up.length === nodes.processes.length;

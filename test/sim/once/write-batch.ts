@@ -2,8 +2,12 @@
  * Forwards a batch of writes, each over its own connection, four times: undisturbed, with units that are taken back at their receipt,
  * with a writer that dies before the commit, and with one that dies between commit and reply.
  * Replies and data have to be equal, apart from the times in them.
+ *
+ * With `isDirect` the clients are the writer's own. It stays up, and its successor has all of the batch or none. In that case each
+ * write has to be refused, and the data to be as before.
  */
 import type { CommandSpec } from "../../../src/execution/table/command-table.ts";
+import { LOST } from "../../../src/execution/withdraw-replies.ts";
 import { FRAME_SHARED } from "../../../src/store/units/interrupt.ts";
 import { LIBRARY, SCRIPT } from "../../commands/generated/command-forms.ts";
 import {
@@ -34,6 +38,7 @@ export interface BatchOptions {
   readonly database?: number;
   readonly protocol?: 2 | 3;
   readonly isInTransaction?: boolean;
+  readonly isDirect?: boolean;
 }
 
 interface Result {
@@ -47,7 +52,8 @@ const DISTURBANCES = [
   "before the commit",
   "between commit and reply",
 ] as const;
-type Disturbance = (typeof DISTURBANCES)[number];
+const DIRECT_DISTURBANCES = ["kept by the successor", "lost with the role"] as const;
+type Disturbance = (typeof DISTURBANCES | typeof DIRECT_DISTURBANCES)[number];
 
 export class WriteBatch {
   readonly cases: WriteCases;
@@ -73,10 +79,12 @@ export class WriteBatch {
       before === after ? [`${titleOf(at)} changes nothing, and answers ${shown(reply)}`] : [],
     );
     if (faults.length > 0) return faults;
-    for (const disturbance of DISTURBANCES)
+    for (const disturbance of this.#options.isDirect ? DIRECT_DISTURBANCES : DISTURBANCES)
       for (const [at, result] of this.#run(cases, disturbance).entries())
         for (const part of ["reply", "after"] as const) {
-          const [found, expected] = [result[part], calm[at]![part]];
+          const refused = { reply: LOST.write.toString(), after: result.before };
+          const due = disturbance === "lost with the role" ? refused : calm[at]!;
+          const [found, expected] = [result[part], due[part]];
           if (found === expected) continue;
           faults.push(
             `${titleOf(at)}, ${disturbance}: ${part} ${shown(found)}, not ${shown(expected)}`,
@@ -87,14 +95,14 @@ export class WriteBatch {
 
   #run(cases: readonly WriteCase[], disturbance: Disturbance | undefined): Result[] {
     const stage = this.#stage;
-    const { database = 0, protocol = 2, isInTransaction } = this.#options;
+    const { database = 0, protocol = 2, isInTransaction, isDirect } = this.#options;
     const direct = this.#reset();
     this.#prepare(
       direct,
       cases.flatMap(({ setup }) => setup),
     );
     const before = this.#look(direct, cases);
-    const links = stage.connect(stage.spare, cases.length);
+    const links = stage.connect(isDirect ? stage.writerOf(TAG) : stage.spare, cases.length);
     const greeting = [
       ["HELLO", `${protocol}`],
       ["SELECT", `${database}`],
@@ -123,6 +131,7 @@ export class WriteBatch {
     send: () => Exchange[],
   ): string[] {
     if (disturbance === undefined) return this.#repliesOf(send());
+    if (this.#options.isDirect) return this.#depose(disturbance === "kept by the successor", send);
     if (disturbance !== "taken back at its receipt")
       return this.#kill(cases, disturbance === "between commit and reply", send);
     const numbers = interruptReceipts(this.#stage.writerOf(TAG), FRAME_SHARED);
@@ -133,6 +142,23 @@ export class WriteBatch {
 
   #repliesOf(exchanges: readonly Exchange[]): string[] {
     return exchanges.map((exchange) => this.#stage.repliesOf(exchange).at(-1)!.text ?? "no reply");
+  }
+
+  #depose(isKept: boolean, send: () => Exchange[]): string[] {
+    const stage = this.#stage;
+    const writer = stage.writerOf(TAG);
+    const replicas = stage.replicasOf(writer);
+    if (isKept) stage.cut(replicas, [writer]);
+    else stage.loseFrames(writer);
+    const sent = send();
+    stage.pass(RUN_MS_MAX);
+    const { newestIndex } = logOf(writer);
+    const isCopied = replicas.every(({ member }) => member!.lastIndex === newestIndex);
+    expectSituation(isCopied === isKept, `the replicas ${isKept ? "have" : "lack"} the writes`);
+    stage.isolate(writer);
+    stage.writerOf(TAG, writer);
+    stage.heal();
+    return this.#repliesOf(sent);
   }
 
   #kill(cases: readonly WriteCase[], isCommitted: boolean, send: () => Exchange[]): string[] {

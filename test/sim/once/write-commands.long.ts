@@ -1,4 +1,4 @@
-/** Each write command of the table is forwarded while its writer dies. Data and reply equal those of one undisturbed run. */
+/** Each write command of the table is forwarded while its writer dies, and sent to a writer that is deposed. Data and reply equal those of one undisturbed run. */
 import { expect, test } from "bun:test";
 import type { ClusterMode } from "../../../src/cluster/current-topology.ts";
 import type { CommandSpec } from "../../../src/execution/table/command-table.ts";
@@ -25,7 +25,13 @@ function batchOf(mode: ClusterMode, options?: BatchOptions): WriteBatch {
   const stage = new Stage({
     seed: SEED,
     mode,
-    adjust: (swarm) => ({ ...swarm, turnMicros: 20, store: { ...swarm.store, ...store } }),
+    adjust: (swarm) => ({
+      ...swarm,
+      turnMicros: 20,
+      store: { ...swarm.store, ...store },
+      // The replicas get all frames of a job without acknowledging one.
+      replication: { ...swarm.replication, windowFramesMax: 16_384 },
+    }),
   });
   return new WriteBatch(stage, options);
 }
@@ -82,6 +88,20 @@ test.each<[string, ClusterMode, BatchOptions, CommandSpec[]]>([
   (_, mode, options, specs) => {
     const batch = batchOf(mode, options);
     expect(batch.faultsOf(specs.map((spec) => batch.cases.of(spec)))).toEqual([]);
+  },
+  TIMEOUT_MS,
+);
+
+test(
+  "Each write of a deposed writer's own client gets its reply, or is refused and has changed nothing",
+  () => {
+    const batch = batchOf("plain", { isDirect: true });
+    const large = batch.cases.written("set K <300000bytes> > getdel K");
+    expect(batch.faultsOf([...SHARED.map((spec) => batch.cases.of(spec)), large])).toEqual([]);
+    const specs = TESTED.filter(needsOwnBatch);
+    expect(specs.flatMap((spec) => batch.faultsOf([batch.cases.of(spec)]))).toEqual([]);
+    const jobs = batchOf("plain", { isDirect: true, size: "large", types: ["set", "sortedset"] });
+    expect(jobs.faultsOf(JOBS.map((line) => jobs.cases.written(line, "large")))).toEqual([]);
   },
   TIMEOUT_MS,
 );
