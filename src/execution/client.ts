@@ -148,6 +148,8 @@ export abstract class Client {
   isOnTls = false;
   /** Set by SELECT. */
   database = 0;
+  /** Whether the client may believe that it has another database (dispatch/refused-select.ts). */
+  selection: "new" | "missed" | "refused" | undefined = "new";
   name = "";
   libraryName = "";
   /** Whether `libraryName` has been that of StackExchange.Redis. Libraries that build on it put their own in its place. */

@@ -101,6 +101,7 @@ export function forgetSettings(server: ServerContext, client: Client): void {
   client.reply.protocol = 2;
   client.transaction = undefined;
   client.database = 0;
+  client.selection = "new";
   client.name = "";
   client.replyMode.set("on");
   client.isMonitor = client.isNoEvict = client.isNoTouch = false;

@@ -4,12 +4,12 @@ import { CommandError } from "../../base/reply-errors.ts";
 import { DATABASE_COUNT_MAX } from "../../base/slots/database.ts";
 import { integerArgument, NOT_AN_INTEGER } from "../../execution/arguments.ts";
 import { shardedCluster } from "../../execution/cluster-context.ts";
+import { BEYOND_LIMIT } from "../../execution/dispatch/refused-select.ts";
 import type { CommandContext } from "../../execution/handler.ts";
 import { noteOtherDatabase } from "../../execution/statistics/sharding-obstacles.ts";
 
 const OUTSIDE_INT = "ERR value is out of range, value must between -2147483648 and 2147483647";
 const NO_SUCH_DATABASE = "ERR DB index is out of range";
-const BEYOND_LIMIT = `${NO_SUCH_DATABASE}: dkv has at most ${DATABASE_COUNT_MAX} databases. Use a lower number`;
 
 /** Returns argument `index` as a 32-bit integer. `error` takes the place of the usual replies. */
 export function databaseArgument(

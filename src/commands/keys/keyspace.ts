@@ -70,6 +70,7 @@ function select(context: CommandContext): void {
   if (database !== 0) refuseInCluster(context, "SELECT");
   requireDatabase(context, database);
   context.client.database = database;
+  context.client.selection = undefined;
   context.store.database = database;
   context.reply.ok();
 }

@@ -63,6 +63,7 @@ import {
 } from "../table/command-table.ts";
 import { type Effect, type ReplyEffect, WITHDRAWN_FROM_PEER } from "../withdraw-replies.ts";
 import { isCrossProtocol, unknownCommand, unknownSubcommand } from "./error-text.ts";
+import { noteRefusedSelect, refusalOfDatabase } from "./refused-select.ts";
 import { brakeFor } from "./slot-brakes.ts";
 import { loadUpcoming } from "./upcoming-keys.ts";
 
@@ -319,7 +320,10 @@ export class Dispatcher {
       const micros = this.#clock.monotonicMicros() - startMicros;
       this.#endTimed(client, spec, request, micros);
     }
-    if (reply.isErrorAt(start)) this.#countError(spec, reply.lineAt(start));
+    if (reply.isErrorAt(start)) {
+      this.#countError(spec, reply.lineAt(start));
+      if (spec.name === "select") noteRefusedSelect(client);
+    }
     if (this.#server.clients.isMonitored) this.#feedMonitors(client, spec, request, database);
     if (client.replyMode.isSilent) client.dropReply(start);
     return undefined;
@@ -428,7 +432,9 @@ export class Dispatcher {
       const denial = refusalOfRights(client.context, spec, request, "client");
       if (denial !== undefined) return this.#reject(client, spec, denial);
     }
-    const refusal = client.subscriber && subscribedRefusal(client, spec);
+    let refusal = client.subscriber && subscribedRefusal(client, spec);
+    if (client.selection !== undefined || client.transaction !== undefined)
+      refusal ??= refusalOfDatabase(client, spec);
     return refusal === undefined ? spec : this.#reject(client, spec, refusal);
   }
 
@@ -444,6 +450,7 @@ export class Dispatcher {
   /** Refuses a command that exists. If it is EXEC, the transaction ends. */
   #reject(client: RunningClient, spec: CommandSpec, error: string): undefined {
     this.#statistics.rejected[spec.id]!++;
+    if (spec.name === "select") noteRefusedSelect(client);
     if (spec.name !== "exec") return this.#refuse(client, error);
     this.#refuse(
       client,
@@ -534,6 +541,7 @@ export class Dispatcher {
   /** Refuses a command whose keys are at another node. If it is EXEC, the transaction ends. */
   #redirect(client: RunningClient, spec: CommandSpec, error: string): undefined {
     this.#statistics.rejected[spec.id]!++;
+    if (spec.name === "select") noteRefusedSelect(client, true);
     this.#refuse(client, error);
     if (spec.name === "exec") this.#discard(client);
     return undefined;
