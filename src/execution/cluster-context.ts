@@ -104,6 +104,11 @@ export interface ClusterPage {
   readonly keys: Buffer;
 }
 
+export interface ListedStretch {
+  readonly end: number;
+  readonly isElsewhere: boolean;
+}
+
 /** The keys of the whole cluster, for clients that use one node (routing/cluster-keys.ts). */
 export interface WholeKeys {
   /** Whether SCAN and KEYS show the client the keys of all nodes. */
@@ -111,6 +116,8 @@ export interface WholeKeys {
   /** Whether DBSIZE and RANDOMKEY cover the keys of all nodes for the client. */
   isShownWhole(client: Client): boolean;
   ownEnd(position: number): number | undefined;
+  /** Says up to which position a listing of this node's keys reads its store, or asks the owners of slots that have left lately. */
+  stretchAt(client: Client, position: number, command: "scan" | "keys"): ListedStretch;
   page(client: Client, position: number, options: readonly Buffer[]): Promise<ClusterPage>;
   count(client: Client): Promise<number>;
   random(client: Client, random: number): Promise<Buffer>;

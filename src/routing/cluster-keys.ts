@@ -10,26 +10,45 @@
  * A SCAN finds each key that exists all the time, even if its slot moves: the key keeps its place in the order, and a node
  * answers only for slots that it owns at that moment.
  *
+ * A client that scans each writer also gets the keys of the slots that have lately left that writer's set (reads/left-slots.ts).
+ *
  * Requests to other nodes have a cursor without WHOLE, as earlier versions expect. Replies of earlier versions lack WHOLE,
  * too, and may go beyond the slots that the node owns in a row.
  */
 
 import { assert } from "../base/assert.ts";
+import type { Clock } from "../base/clock.ts";
 import { Refusal } from "../base/reply-errors.ts";
 import { SLOT_COUNT } from "../base/slots/slot.ts";
 import type { TopologyNode } from "../cluster/topology.ts";
-import { type ClusterPage, WHOLE, type WholeKeys } from "../execution/cluster-context.ts";
+import {
+  type ClusterPage,
+  type ListedStretch,
+  WHOLE,
+  type WholeKeys,
+} from "../execution/cluster-context.ts";
 import { bulkOf, elementsOf } from "../resp/reply-splitter.ts";
 import { encodeCommand, encodeWords } from "../resp/request-encoder.ts";
 import { POSITIONS } from "../store/keyspace/scan.ts";
+import type { Store } from "../store/store.ts";
 import { ClientRouting, type RoutedClient } from "./client-routing.ts";
 import { askNode, type RoutedNode } from "./forward-unit.ts";
 import { type Forwarding, SLOT_NOT_SERVED } from "./forwarding.ts";
 import type { ForwardPlan } from "./lane.ts";
 import { LostOwners } from "./lost-owners.ts";
+import { LeftSlots } from "./reads/left-slots.ts";
 import type { Redirects } from "./redirects.ts";
 
 const SLOT_POSITIONS = POSITIONS / SLOT_COUNT;
+
+/**
+ * How long a client may take for all writers: so long, and so much more for each key. KEYS gets little, since programs do not
+ * expect it to repeat a key.
+ */
+const LISTING_MS = {
+  scan: { least: 3_600_000, perKey: 1 },
+  keys: { least: 60_000, perKey: 0.01 },
+};
 
 const MINUS = 0x2d;
 const PLUS = 0x2b;
@@ -49,8 +68,17 @@ export class ClusterKeys implements WholeKeys {
   readonly #node: RoutedNode;
   readonly #forwarding: Forwarding;
   readonly #redirects: Redirects;
+  readonly #left: LeftSlots;
+  readonly #store: () => Store;
 
-  constructor(node: RoutedNode, { forwarding, redirects }: Routes) {
+  constructor(
+    node: RoutedNode,
+    { forwarding, redirects }: Routes,
+    clock: Clock,
+    store: () => Store,
+  ) {
+    this.#left = new LeftSlots(node, clock);
+    this.#store = store;
     this.#node = node;
     this.#forwarding = forwarding;
     this.#redirects = redirects;
@@ -80,6 +108,18 @@ export class ClusterKeys implements WholeKeys {
     let slot = first;
     while (slot < SLOT_COUNT && this.#isOwn(slot)) slot++;
     return slot === first ? undefined : slot * SLOT_POSITIONS;
+  }
+
+  stretchAt(client: RoutedClient, position: number, command: "scan" | "keys"): ListedStretch {
+    // These ask for the store's keys. A transaction runs on one node.
+    if (client.transaction !== undefined || client.isFeed || client.routing?.isPeer === true)
+      return { end: POSITIONS, isElsewhere: false };
+    const { keyspace, slots } = this.#store();
+    const { least, perKey } = LISTING_MS[command];
+    const windowMs = () =>
+      least + perKey * keyspace.approximateSize * this.#node.topology.value.sets.length;
+    const { end, hasLeft } = this.#left.runAt(slotOfPosition(position), slots.moves, windowMs);
+    return { end: end * SLOT_POSITIONS, isElsewhere: hasLeft };
   }
 
   /** Keys from `position` on, as SCAN with `options` returns them. */

@@ -169,7 +169,8 @@ export class Server {
       watchedKeys: new WatchedKeys(),
       blockedClients,
       ...messaging,
-      cluster: node && clusterContext(node, this.#router!, shared!, clock),
+      cluster:
+        node && clusterContext(node, this.#router!, shared!, clock, () => this.#context.store),
       scripts,
       migrateLinks: this.#migrateLinks,
       rdbSender: options.rdbSender,
@@ -633,6 +634,7 @@ function clusterContext(
   router: ClusterRouter,
   shared: SharedState,
   clock: Clock,
+  store: () => Store,
 ): ClusterContext {
   return {
     id: node.id,
@@ -659,7 +661,7 @@ function clusterContext(
     router,
     mapReaders: router.mapReaders,
     sentinelFollowers: new SentinelFollowers(),
-    keys: new ClusterKeys(node, router),
+    keys: new ClusterKeys(node, router, clock, store),
     others: new NodeQuestions(node, clock),
     shared,
   };

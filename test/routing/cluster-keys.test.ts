@@ -168,3 +168,29 @@ test(
   },
   TIMEOUT_MS,
 );
+
+test(
+  "a client that scans each writer gets the keys of a slot that has left for an hour, and by KEYS for a minute",
+  async () => {
+    // Earlier tests have moved slots.
+    cluster.clock.shiftMs += 2 * 3_600_000;
+    const client = await fixture.connect(1);
+    const key = keys.at(-1)!;
+    const slot = slotOfKey(key);
+    const stayed = ofSet(1).filter((each) => slotOfKey(each) !== slot);
+    for (const each of ofSet(1)) if (slotOfKey(each) === slot) await askValue(client, "DEL", each);
+    cluster.move([slot], 0);
+    expect(await askValue(await named("mover"), "SET", key, "v")).toBe("OK");
+    const listed = [...stayed, key].sort();
+    expect(await shown(client)).toEqual([listed, listed, stayed.length]);
+    expect(await scan(client, ["MATCH", key])).toEqual([key]);
+    expect(await askValue(client, "EVAL", "return #redis.call('keys', '*')", "0")).toBe(
+      stayed.length,
+    );
+    cluster.clock.shiftMs += 61_000;
+    expect(await shown(client)).toEqual([listed, stayed, stayed.length]);
+    cluster.clock.shiftMs += 3_600_000;
+    expect(await shown(client)).toEqual([stayed, stayed, stayed.length]);
+  },
+  TIMEOUT_MS,
+);

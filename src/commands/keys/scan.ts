@@ -7,6 +7,7 @@
 
 import { KEY_BYTES_MAX } from "../../base/record/record.ts";
 import { OUT_OF_MEMORY, Refusal } from "../../base/reply-errors.ts";
+import { SLOT_COUNT, slotOf } from "../../base/slots/slot.ts";
 import { Glob } from "../../base/text/glob.ts";
 import {
   integerArgument,
@@ -14,15 +15,15 @@ import {
   NOT_AN_INTEGER,
   SYNTAX_ERROR,
 } from "../../execution/arguments.ts";
-import type { ClusterContext } from "../../execution/cluster-context.ts";
+import type { ClusterContext, ClusterPage } from "../../execution/cluster-context.ts";
 import { shardedCluster, WHOLE } from "../../execution/cluster-context.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import { bulkOf, elementsOf } from "../../resp/reply-splitter.ts";
 import type { ReplyWriter } from "../../resp/reply-writer.ts";
 import { awaited, inUnit, type Job, type Steps } from "../../store/jobs/job.ts";
 import { POSITIONS, positionsOf, type ScanPage } from "../../store/keyspace/scan.ts";
-import type { ScannedKey } from "../../store/keyspace/scanned-key.ts";
 import { valueTypeOf } from "../../store/keyspace/value-types.ts";
+import type { Store } from "../../store/store.ts";
 import { holdLarge } from "../../store/units/large-hold.ts";
 import { unknownScanOption } from "../shared/collection-arguments.ts";
 import { cursorAt, INVALID_CURSOR } from "../shared/cursor.ts";
@@ -99,13 +100,15 @@ function scan(context: CommandContext): void {
     scanOwnSlots(context, cluster, cursor, options);
   } else if (cluster !== undefined && isWhole(context, cluster, cursor)) {
     scanCluster(context, cluster, Math.max(cursor - WHOLE, 0));
+  } else if (cluster !== undefined && cursor < POSITIONS) {
+    scanNode(context, cluster, cursor, options);
   } else {
     const page = readPage(store, cursor, options);
     replyPage(reply, page.next, page.keys);
   }
 }
 
-function replyPage(reply: ReplyWriter, next: number, keys: readonly ScannedKey[]): void {
+function replyPage(reply: ReplyWriter, next: number, keys: readonly ListedKey[]): void {
   reply.array(2);
   reply.bulkString(String(next));
   reply.array(keys.length);
@@ -133,18 +136,53 @@ function scanOwnSlots(
   replyPage(reply, WHOLE + (page.next === 0 ? end : page.next), page.keys);
 }
 
-function scanCluster(context: CommandContext, cluster: ClusterContext, position: number): void {
-  const { client, store, request, reply } = context;
-  if (position >= POSITIONS) {
-    replyPage(reply, 0, []);
-    return;
-  }
-  const page = store.prepare(() => {
+/** Answers a client that scans each writer. */
+function scanNode(
+  context: CommandContext,
+  cluster: ClusterContext,
+  position: number,
+  options: ScanOptions,
+): void {
+  const { client, store, reply } = context;
+  const { end, isElsewhere } = cluster.keys.stretchAt(client, position, "scan");
+  const page = isElsewhere
+    ? pageBefore(end, askOwner(context, cluster, position), store)
+    : continuedAt(end, readPage(store, position, options, end));
+  replyPage(reply, page.next, page.keys);
+}
+
+/** Makes a page that was read up to `end` lead there, unless that is the end of all keys. */
+function continuedAt(end: number, page: KeyPage): KeyPage {
+  return page.next === 0 && end < POSITIONS ? { next: end, keys: page.keys } : page;
+}
+
+/** Returns the part of another node's page that lies before position `end`, which begins a slot. */
+function pageBefore(end: number, page: ClusterPage, { slotHash }: Store): KeyPage {
+  const endSlot = (end / POSITIONS) * SLOT_COUNT;
+  const keys = elementsOf(page.keys)
+    .map((each) => bulkOf(each))
+    .filter((bytes) => page.next <= end || slotOf(bytes, 0, bytes.length, slotHash) < endSlot)
+    .map((bytes) => ({ bytes, start: 0, end: bytes.length }));
+  return { next: Math.min(page.next, end) % POSITIONS, keys };
+}
+
+function askOwner(context: CommandContext, cluster: ClusterContext, position: number): ClusterPage {
+  const { client, store, request } = context;
+  return store.prepare(() => {
     const options = Array.from({ length: request.count - 2 }, (_, index) =>
       Buffer.from(request.bytes.subarray(request.starts[index + 2]!, request.ends[index + 2]!)),
     );
     return cluster.keys.page(client, position, options);
   }, `scan ${position}`);
+}
+
+function scanCluster(context: CommandContext, cluster: ClusterContext, position: number): void {
+  const { reply } = context;
+  if (position >= POSITIONS) {
+    replyPage(reply, 0, []);
+    return;
+  }
+  const page = askOwner(context, cluster, position);
   reply.array(2);
   reply.bulkString(String(page.next === POSITIONS ? 0 : WHOLE + page.next));
   reply.raw(page.keys);
@@ -180,16 +218,24 @@ type ReadPage = (position: number) => Steps<KeyPage>;
 /** Returns the function that reads pages for KEYS: of the whole cluster, or of this node. */
 function pagesFor({ server, client, store, request }: CommandContext, glob: Glob): ReadPage {
   const cluster = shardedCluster(server);
-  if (client.transaction !== undefined || cluster?.keys.isListedWhole(client) !== true)
+  if (cluster === undefined || client.transaction !== undefined)
     return (position) => inUnit(() => store.keyspace.scan(position, SLICE_KEYS, POSITIONS, glob));
+  const isWhole = cluster.keys.isListedWhole(client);
   const pattern = Buffer.from(request.bytes.subarray(request.starts[1]!, request.ends[1]!));
   const words = [Buffer.from("MATCH"), pattern, Buffer.from("COUNT"), Buffer.from(`${COUNT_MAX}`)];
   return function* (position) {
-    const { next, keys: found } = yield* awaited(cluster.keys.page(client, position, words));
-    const all = elementsOf(found)
-      .map((each) => bulkOf(each))
-      .map((bytes) => ({ bytes, start: 0, end: bytes.length }));
-    return { next: next === POSITIONS ? 0 : next, keys: all };
+    let end = POSITIONS;
+    // No slot can leave within the unit.
+    const readOwn = (): KeyPage | undefined => {
+      const stretch = cluster.keys.stretchAt(client, position, "keys");
+      end = stretch.end;
+      if (stretch.isElsewhere) return undefined;
+      return continuedAt(end, store.keyspace.scan(position, SLICE_KEYS, end, glob));
+    };
+    const own = isWhole ? undefined : yield* inUnit(readOwn);
+    return (
+      own ?? pageBefore(end, yield* awaited(cluster.keys.page(client, position, words)), store)
+    );
   };
 }
 
