@@ -20,7 +20,7 @@ import type { Job, Steps } from "../../store/jobs/job.ts";
 import { SYNC_BYTES_MAX } from "../../store/types/strings/values.ts";
 import { reselect, selectCollection } from "../shared/collection-arguments.ts";
 import { jobSteps, keyAt } from "../shared/long-replies.ts";
-import { slotHashOfLinks, warnOfDistantRule } from "../shared/series-links.ts";
+import { refuseDistantRule, slotHashOfLinks } from "../shared/series-links.ts";
 import { lengthMax, tooLong } from "../shared/string-length.ts";
 import { view } from "./collection-payloads.ts";
 import { admitterOf } from "./collection-restore.ts";
@@ -143,8 +143,9 @@ function* restore(context: CommandContext): Steps {
   // It may have expired on its way here.
   if (expiry !== 0 && expiry <= store.expiryMs) store.remove();
   else value.save(expiry);
-  if (payload[0] === RdbType.MODULE && slotHashOfLinks(context) !== undefined)
-    warnOfDistantRule(context, 1);
+  // An import has asked its operator before it sends such a rule.
+  if (payload[0] === RdbType.MODULE && slotHashOfLinks(context) && !context.client.isFeed)
+    refuseDistantRule(context, 1);
   reply.ok();
 }
 

@@ -1,4 +1,5 @@
 /** The links between time series (store/types/series/rules.ts), as commands need them. */
+import { Refusal } from "../../base/reply-errors.ts";
 import type { SlotHash } from "../../base/slots/slot.ts";
 import { shardedCluster } from "../../execution/cluster-context.ts";
 import type { CommandContext, ServerContext } from "../../execution/handler.ts";
@@ -22,10 +23,16 @@ export function rulesAt(context: CommandContext, index: number): SeriesRules {
   );
 }
 
-/**
- * Logs that the series at argument `index` has a rule across slots, at most once a minute. Why RESTORE has no error: Redis restores a
- * series under any name, and a client cannot take a rule out of a payload.
- */
+/** Takes the unit back if the series at argument `index` has a rule across slots, whose results would be lost. */
+export function refuseDistantRule(context: CommandContext, index: number): void {
+  const distant = rulesAt(context, index).distantDestination();
+  if (distant === undefined) return;
+  throw new Refusal(
+    `ERR the series has a rule whose destination ${shownKey(Buffer.from(distant, "latin1"))} is in another slot: give both keys one {tag}, or DUMP a COPY of the series, which has no rules`,
+  );
+}
+
+/** Logs that the series at argument `index` has a rule across slots, at most once a minute. A change of the mode may leave one. */
 export function warnOfDistantRule(context: CommandContext, index: number): void {
   const { server, request } = context;
   const nowMs = server.clock.monotonicMs();

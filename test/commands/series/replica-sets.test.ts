@@ -2,6 +2,7 @@
 
 import { afterAll, beforeAll, expect, setDefaultTimeout, spyOn, test } from "bun:test";
 import * as encodedRows from "../../../src/commands/series/encoded-rows.ts";
+import * as seriesLinks from "../../../src/commands/shared/series-links.ts";
 import * as setQuestions from "../../../src/commands/shared/set-questions.ts";
 import { SeriesRows } from "../../../src/search/labels/series-rows.ts";
 import {
@@ -159,20 +160,26 @@ test("a set that loses a slot during a query is asked again", async () => {
   expect(await ask(FIND)).toEqual(KEYS);
 });
 
-test("RESTORE warns once of a rule between two slots", async () => {
+test("RESTORE refuses a rule between two slots, and one from the plain mode is logged and counted", async () => {
   const { port, server } = fixture.cluster.writer(0);
   const key = fixture.cluster.keyOf(0);
-  using warned = spyOn(server.context.logger, "warn");
-  const restores = [`{${key}}near`, "far", "farther"].map((destination) => {
+  const restore = (destination: string) => {
     const value = seriesValue(8, plainHead(`${destination} 10 0 3 0 1.0`), plainChunk([1]));
     return ["RESTORE", key, "0", modulePayload(value), "REPLACE"];
-  });
-  expect(await askAll(port, restores)).toEqual(["OK", "OK", "OK"]);
-  expect(warned.mock.calls.flatMap(([{ destination }]) => destination ?? [])).toEqual(['"far"']);
+  };
+  expect(await askAll(port, [restore("far"), ["EXISTS", key], restore(`{${key}}near`)])).toEqual([
+    expect.stringContaining('destination "far" is in another slot'),
+    0,
+    "OK",
+  ]);
+  using _ = spyOn(seriesLinks, "refuseDistantRule").mockReturnValue();
+  await askAll(port, [restore("far")]);
+  using warned = spyOn(server.context.logger, "warn");
   const [, info] = await askAll(port, [
     ["TS.ADD", key, "10", "1"],
     ["INFO", "dkv"],
   ]);
+  expect(warned.mock.calls.flatMap(([{ destination }]) => destination ?? [])).toEqual(['"far"']);
   expect(info).toContain("cluster_rule_results_dropped:1\r");
 });
 
