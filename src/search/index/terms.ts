@@ -3,7 +3,7 @@
  * each condition of a query is some ranges of terms.
  *
  * A number is a big-endian double whose bits are changed so that it compares as bytes. A value beyond 128 bytes is stored as its
- * start and a hash.
+ * start and a hash. So a pattern cannot tell whether it matches such a term, and the query reads the document.
  */
 
 export const TermKind = {
@@ -42,12 +42,19 @@ export interface TermRange {
   readonly last: string;
   /** Takes the value of a term. */
   readonly accepts?: ((value: string) => boolean) | undefined;
+  /** Takes a whole word or tag that the index has shortened. `accepts` refuses the terms of these. */
+  readonly acceptsLong?: ((value: string) => boolean) | undefined;
   /** Tells FT.EXPLAIN what `accepts` looks for. */
   readonly label?: string;
 }
 
+/** Holds for a value and for its shortened form alike. */
+export function isLong(value: string): boolean {
+  return value.length > VALUE_BYTES_MAX;
+}
+
 export function shortened(value: string): string {
-  if (value.length <= VALUE_BYTES_MAX) return value;
+  if (!isLong(value)) return value;
   return value.slice(0, VALUE_BYTES_MAX) + Bun.SHA256.hash(value, "base64url");
 }
 
@@ -112,6 +119,16 @@ export function exactRange(term: string): TermRange {
 
 export function prefixRange(term: string, accepts?: TermRange["accepts"]): TermRange {
   return { first: term, last: term + ABOVE_ALL_VALUES, accepts };
+}
+
+/** The words or tags that begin as `term` and pass the test. */
+export function patternRange(term: string, test: (value: string) => boolean): TermRange {
+  return { ...prefixRange(term, (value) => !isLong(value) && test(value)), acceptsLong: test };
+}
+
+/** The shortened terms that a pattern may match. */
+export function longTermsOf({ first, last }: TermRange): TermRange {
+  return { first, last, accepts: isLong };
 }
 
 export function numberRange(kind: TermKind, field: number, least: number, most: number): TermRange {

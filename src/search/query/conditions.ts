@@ -8,13 +8,16 @@ import {
   exactRange,
   fieldOfTerm,
   isInRange,
+  isLong,
   isOfText,
   numberRange,
+  patternRange,
   prefixRange,
   shortened,
   TermKind,
   type TermRange,
   termOf,
+  VALUE_BYTES_MAX,
 } from "../index/terms.ts";
 import { type Language, stemOf } from "../text/stems.ts";
 import { fixedStartOf, wildcardTest } from "../text/wildcards.ts";
@@ -122,6 +125,7 @@ export function isWordIn(
   const value = shortened(word);
   let stem: string | undefined;
   return (range) => {
+    if (range.acceptsLong !== undefined && isLong(word)) return range.acceptsLong(word);
     const field = fieldOfTerm(range.first);
     if (range.first[0] === TermKind.WORD)
       return isInRange(range, termOf(TermKind.WORD, field) + value);
@@ -140,7 +144,7 @@ export function affixRange(
   if (!isOpenAtStart) return (isOpenAtEnd ? prefixRange : exactRange)(termOf(kind, field, text));
   const accepts = (value: string) => (isOpenAtEnd ? value.includes(text) : value.endsWith(text));
   const label = isOpenAtEnd ? `INFIX{*${text}*}` : `SUFFIX{*${text}}`;
-  return { ...prefixRange(termOf(kind, field), accepts), label };
+  return { ...patternRange(termOf(kind, field), accepts), label };
 }
 
 export function wildcardRanges(
@@ -151,15 +155,19 @@ export function wildcardRanges(
   const [start, accepts] = [fixedStartOf(pattern), wildcardTest(pattern)];
   const label = `WILDCARD{${pattern}}`;
   return fields.map(({ number }) => ({
-    ...prefixRange(termOf(kind, number, start), accepts),
+    ...patternRange(termOf(kind, number, start), accepts),
     label,
   }));
 }
 
+const CHARACTER_BYTES_MAX = 4;
+
 export function typoRange(field: number, word: string, edits: number): TermRange {
   const wanted = decoded(word) ?? word;
   const accepts = (value: string) => isWithinEdits(wanted, decoded(value) ?? value, edits);
-  return { ...prefixRange(termOf(TermKind.WORD, field), accepts), label: `FUZZY{${word}}` };
+  const range = { ...patternRange(termOf(TermKind.WORD, field), accepts), label: `FUZZY{${word}}` };
+  const mayBeLong = word.length + edits * CHARACTER_BYTES_MAX > VALUE_BYTES_MAX;
+  return mayBeLong ? range : { ...range, acceptsLong: undefined };
 }
 
 /** Returns true if so many insertions, deletions and replacements turn one text into the other. */

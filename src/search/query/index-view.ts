@@ -18,23 +18,35 @@ import {
   ifFitting,
   readIndexed,
   type TermList,
+  tagsIn,
 } from "../index/document-entry.ts";
-import { type DocumentSink, nameInSlot, type PostingBatch } from "../index/index-trees.ts";
+import {
+  type DocumentSink,
+  FREQUENCY_MAX,
+  nameInSlot,
+  type PostingBatch,
+} from "../index/index-trees.ts";
 import type { SearchIndex } from "../index/search-index.ts";
 import {
   DEAD,
   EMPTIED,
   exactRange,
   FREE,
+  fieldOfTerm,
+  isLong,
+  longTermsOf,
   numberRange,
   TermKind,
   type TermRange,
 } from "../index/terms.ts";
+import { stopWordsOf, wordsOf } from "../text/words.ts";
 import { ChangedDocuments } from "./changed-documents.ts";
 import { OBJECT_BYTES, type QueryMemory } from "./query-memory.ts";
 
 /** Items of a tree that one step reads. */
 export const STEP_ITEMS = 128;
+/** The reading of so many documents costs about as much as one step of a scan. */
+const READS_PER_STEP = 8;
 /** Words of a bitmap that one step handles. */
 export const STEP_WORDS = 1024;
 const BATCH_DOCUMENTS = 4096;
@@ -50,6 +62,8 @@ const HELD_BYTES_MAX = 32 * 1024;
 const SPARE_BYTES = 1 << 20;
 const spares = newSpareList();
 let isSpareLent = false;
+
+type PostingVisitor = DocumentSink | ((batch: PostingBatch) => void);
 
 export interface ViewParts {
   readonly index: SearchIndex;
@@ -206,11 +220,61 @@ export class IndexView {
   }
 
   /** Visits the postings of a range, or adds their documents to a set. Returns false if it has given up after `stepsMax`. */
-  *scan(
-    range: TermRange,
-    visit: DocumentSink | ((batch: PostingBatch) => void),
-    stepsMax = Infinity,
-  ): Steps<boolean> {
+  scan(range: TermRange, visit: PostingVisitor, stepsMax = Infinity): Steps<boolean> {
+    return range.acceptsLong === undefined
+      ? this.#scanTerms(range, visit, stepsMax)
+      : this.#scanPattern(range, visit, stepsMax);
+  }
+
+  /** If the scan meets a shortened term, a second one finds the documents that have to be read. */
+  *#scanPattern(range: TermRange, visit: PostingVisitor, stepsMax: number): Steps<boolean> {
+    let hasLong = false;
+    const accepts = (value: string): boolean => {
+      hasLong ||= isLong(value);
+      return range.accepts!(value);
+    };
+    if (!(yield* this.#scanTerms({ ...range, accepts }, visit, stepsMax))) return false;
+    if (!hasLong) return true;
+    const holders = new SetBuilder(this.all.end);
+    yield* this.#scanTerms(longTermsOf(range), holders, Infinity);
+    const documents = holders.build();
+    if (documents.count > stepsMax * READS_PER_STEP) return false;
+    this.memory.use(documents.bytes);
+    for (const document of documents) {
+      const frequency = yield* this.access(() => {
+        const head = this.headOf(document);
+        return head === undefined
+          ? 0
+          : this.longValuesAt(head.key, range).filter(range.acceptsLong!).length;
+      });
+      if (frequency === 0) continue;
+      const counted = Math.min(frequency, FREQUENCY_MAX);
+      if (typeof visit !== "function") visit.add(document, counted);
+      else
+        visit({
+          documents: [document],
+          frequencies: [counted],
+          next: undefined,
+        });
+    }
+    this.memory.use(-documents.bytes);
+    return true;
+  }
+
+  /** Returns the words or tags in the range's field that the index has shortened. For use within a step. */
+  longValuesAt(key: string, range: TermRange): string[] {
+    const { definition } = this.index;
+    const field = definition.fields[fieldOfTerm(range.first)]!;
+    return this.index
+      .valuesAt(key, field)
+      .map(String)
+      .flatMap((text) =>
+        field.type === "TAG" ? tagsIn(text, field) : wordsOf(text, stopWordsOf(definition)),
+      )
+      .filter(isLong);
+  }
+
+  *#scanTerms(range: TermRange, visit: PostingVisitor, stepsMax: number): Steps<boolean> {
     let batch: PostingBatch | undefined;
     const into = typeof visit === "function" ? undefined : visit;
     const read = (): void => {

@@ -12,7 +12,7 @@ import { DocumentSet, SetBuilder } from "../caches/document-set.ts";
 import type { IndexField } from "../index/catalog.ts";
 import type { TermList } from "../index/document-entry.ts";
 import { nameInSlot } from "../index/index-trees.ts";
-import { isExact, isInRange, type TermRange } from "../index/terms.ts";
+import { isExact, isInRange, longTermsOf, type TermRange } from "../index/terms.ts";
 import { noteWork, Work } from "../shared/long-turns.ts";
 import { stopWordsOf, wordsOf } from "../text/words.ts";
 import {
@@ -341,7 +341,9 @@ export class Matcher {
       case "weighted":
         return this.#holds(condition.part, candidate);
       case "terms":
-        return condition.ranges.some((range) => hasTermIn(candidate, range));
+        return condition.ranges.some(
+          (range) => hasTermIn(candidate, range) || this.#hasLongMatch(candidate, range),
+        );
       case "phrase":
         if (condition.nearness !== undefined)
           return areWordsNear(condition.nearness, condition.fields, {
@@ -357,6 +359,13 @@ export class Matcher {
       default:
         return missingCase(condition);
     }
+  }
+
+  #hasLongMatch(candidate: Candidate, range: TermRange): boolean {
+    if (range.acceptsLong === undefined || !hasTermIn(candidate, longTermsOf(range))) return false;
+    const values = this.#view.longValuesAt(candidate.key, range);
+    for (const { length } of values) spend(candidate, length);
+    return values.some(range.acceptsLong);
   }
 
   #hasPhrase(candidate: Candidate, field: IndexField, words: readonly string[]): boolean {
