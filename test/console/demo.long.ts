@@ -99,10 +99,10 @@ describe.skipIf(!HAS_CHROMIUM)("the demo in a browser", () => {
 
     await press(`Start ${writer} again`);
     await playground.says(`${writer} started again`);
-    expect(await calls.run(["DEL demo:0"])).toEqual([1]);
+    expect(await calls.run(["DEL dkv-demo:0"])).toEqual([1]);
     await press("Count again");
     await page.getByText("1 answered write lost.").waitFor();
-    await page.getByText("Missing or changed: demo:0").waitFor();
+    await page.getByText("Missing or changed: dkv-demo:0").waitFor();
     expect(await figuresOf(page)).toEqual([answered, answered - 1, 1, count!.unknown]);
     await page.getByText("How close is this to kill -9?").click();
     await expectAccessible(page);

@@ -8,7 +8,7 @@ import type { ReplyValue } from "../../src/tools/client/reply-value.ts";
 import { MemoryFileSystem } from "../support/memory-file-system.ts";
 import { SimulatedClock } from "../support/simulated-clock.ts";
 
-const setIdOf = (key: string) => (Number(key.slice("demo:".length)) % 2 === 0 ? "even" : "odd");
+const setIdOf = (key: string) => (Number(key.slice("dkv-demo:".length)) % 2 === 0 ? "even" : "odd");
 
 class MapLink implements DemoLink {
   readonly values = new Map<string, ReplyValue>();
@@ -42,20 +42,20 @@ describe("Ledger.count", () => {
   test("counts a key as lost that was deleted, changed, or left by another load", async () => {
     const { ledger, link } = written(450);
     expect(await ledger.count(link)).toMatchObject({ answered: 450, found: 450, lost: 0 });
-    link.values.delete("demo:7");
+    link.values.delete("dkv-demo:7");
     link.run(new Ledger("b").writeOf(200));
-    link.values.set("demo:449", new Error("WRONGTYPE Operation against a key"));
+    link.values.set("dkv-demo:449", new Error("WRONGTYPE Operation against a key"));
     expect(await ledger.count(link)).toMatchObject({
       answered: 450,
       found: 447,
       lost: 3,
-      lostKeys: ["demo:7", "demo:200", "demo:449"],
+      lostKeys: ["dkv-demo:7", "dkv-demo:200", "dkv-demo:449"],
     });
   });
 
   test("counts a key that it could not read as neither found nor lost", async () => {
     const { ledger, link } = written(450);
-    link.values.set("demo:3", new Error("TRYAGAIN no writer"));
+    link.values.set("dkv-demo:3", new Error("TRYAGAIN no writer"));
     const expected = { found: 199, lost: 0, unread: 251, readError: "TRYAGAIN no writer" };
     expect(await ledger.count(link)).toMatchObject(expected);
     const ended = { ask: () => Promise.resolve([]), close: () => undefined };

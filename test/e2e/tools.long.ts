@@ -203,7 +203,7 @@ describe.skipIf(MISSING !== "")("the tools and a cluster of two sets with three 
 
   test("cluster move and rebalance: a plan, progress until all is moved, and back; scripts get JSON", async () => {
     const entry = portOf(cluster.nodes[0]!);
-    const load = ["-n", "2000", "-c", "4", "-P", "10", "-d", "1000", "-t", "set"];
+    const load = ["-n", "2000", "-c", "4", "-P", "10", "-d", "1000", "-t", "set", "--keep"];
     expect((await runTool(["bench", ...load, ...entry])).status).toBe(0);
     const [from, to] = (await status()).sets;
     const replica = `127.0.0.1:${to!.nodes[1]!["port"]}`;

@@ -20,7 +20,7 @@ export interface DemoLink {
 }
 
 export function demoKey(index: number): string {
-  return `demo:${index}`;
+  return `dkv-demo:${index}`;
 }
 
 export class Ledger {

@@ -16,12 +16,16 @@ import { CLIENT_SLOTS_PER_SLOT } from "../client/slot-report.ts";
 import type { ToolEnvironment } from "../environment.ts";
 import { styleFor, textTable } from "../terminal/text-table.ts";
 import { EXIT_FAILED, EXIT_OK, ToolError } from "../tool-error.ts";
+import { BenchKeys } from "./bench-keys.ts";
 import {
+  deleteKeys,
   type LoadOptions,
   type LoadResult,
   runLoad,
+  SET,
   type SlotPlaces,
   WORKLOADS,
+  type Workload,
 } from "./bench-load.ts";
 
 interface BenchFlags extends ConnectionFlags {
@@ -32,6 +36,12 @@ interface BenchFlags extends ConnectionFlags {
   readonly keyspace: number;
   readonly tests: readonly string[];
   readonly json?: boolean;
+  readonly keep?: boolean;
+}
+
+interface Writers {
+  readonly route: SlotPlaces;
+  readonly writers: readonly ServerAddress[];
 }
 
 const NAMES = WORKLOADS.map(({ name }) => name);
@@ -61,13 +71,15 @@ export function benchCommand(
     .option("-d, --data-size <bytes>", "length of values", integerArgument(0, 1 << 26), 64)
     .option("-r, --keyspace <count>", "different keys", integerArgument(1, 1e9), 100_000)
     .option("-t, --tests <names>", `of ${NAMES.join(", ")}`, testNames, ["set", "get"])
+    .option("--keep", "leave the keys that it has written")
     .option("--json", "the figures as JSON")
     .addHelpText(
       "after",
       `
-It writes keys that begin with key: and counter:key:, and leaves them. Client and server share the machine's cores
+It uses only keys with a new prefix that begins with dkv-bench:, and deletes them at the end, also after Ctrl-C.
+If get or del comes first, an unmeasured set makes their keys. Client and server share the machine's cores
 when both run on it. In a cluster every command goes to the node that owns its slot.
-Exit status: 0 done, 1 some commands were answered with errors, 2 no connection or wrong arguments.
+Exit status: 0 done, 1 commands were answered with errors, or it was interrupted, 2 no connection or wrong arguments.
 
 Examples:
   ${command} bench -p 7000
@@ -78,40 +90,86 @@ Examples:
   return bench;
 }
 
-async function runBench(flags: BenchFlags, environment: ToolEnvironment): Promise<number> {
-  const { stdout, variables } = environment;
-  const options: LoadOptions = {
-    ...{ requests: flags.requests, clients: flags.clients, pipeline: flags.pipeline },
-    ...{ keys: flags.keyspace, valueBytes: flags.dataSize },
-  };
-  const { route, writers } = await findWriters(flags, environment);
+async function runTests(
+  flags: BenchFlags,
+  { route, writers }: Writers,
+  options: LoadOptions,
+  environment: ToolEnvironment,
+): Promise<LoadResult[]> {
   const connection = clientOptions(flags, environment);
   const clients = await Promise.all(
     Array.from({ length: flags.clients }, () =>
       Promise.all(writers.map((address) => RespClient.open(address, connection))),
     ),
   );
+  const run = (workload: Workload) => runLoad(workload, clients, route, options, environment);
+  const workloads = flags.tests.map((name) => WORKLOADS.find((each) => each.name === name)!);
   const results: LoadResult[] = [];
   try {
-    for (const name of flags.tests) {
-      const workload = WORKLOADS.find((each) => each.name === name)!;
-      results.push(await runLoad(workload, clients, route, options, environment));
-    }
+    if (workloads.find(({ kind }) => kind === SET.kind)?.makesKeys === false) await run(SET);
+    for (const workload of workloads) results.push(await run(workload));
+    return results;
   } finally {
     for (const client of clients.flat()) client.close();
   }
+}
+
+/** Looks for the primaries again, since one may have failed. Returns false if keys may be left. */
+async function cleanUp(keys: BenchKeys, flags: BenchFlags, environment: ToolEnvironment) {
+  const connections: RespClient[] = [];
+  let problem: string;
+  try {
+    const { route, writers } = await findWriters(flags, environment);
+    for (const address of writers)
+      connections.push(await RespClient.open(address, clientOptions(flags, environment)));
+    problem = await deleteKeys(keys, connections, route);
+  } catch (error) {
+    if (!(error instanceof ToolError)) throw error;
+    problem = error.message;
+  } finally {
+    for (const client of connections) client.close();
+  }
+  if (problem !== "")
+    environment.stderr.write(
+      `dkv: cannot clean up (${problem}): delete the keys ${keys.prefix}*\n`,
+    );
+  return problem === "";
+}
+
+async function runBench(flags: BenchFlags, environment: ToolEnvironment): Promise<number> {
+  const { stdout, stderr, variables } = environment;
+  const keys = new BenchKeys(flags.keyspace, environment.random);
+  const stop = new AbortController();
+  const options: LoadOptions = {
+    ...{ requests: flags.requests, clients: flags.clients, pipeline: flags.pipeline },
+    ...{ keys, valueBytes: flags.dataSize, signal: stop.signal },
+  };
+  const found = await findWriters(flags, environment);
+  const { writers } = found;
+  // A second signal ends the process at once.
+  const release = environment.onStop(() => {
+    release();
+    stop.abort();
+  });
+  let isClean = true;
+  let results: LoadResult[];
+  try {
+    results = await runTests(flags, found, options, environment);
+  } finally {
+    release();
+    if (flags.keep) stderr.write(`dkv: the keys ${keys.prefix}* are kept\n`);
+    else isClean = await cleanUp(keys, flags, environment);
+  }
+  if (stop.signal.aborted) throw new ToolError("interrupted", { exitCode: EXIT_FAILED });
   if (flags.json) stdout.write(`${JSON.stringify(results.map(resultJson), null, 2)}\n`);
   else stdout.write(resultTable(results, writers.length, flags, styleFor(stdout, variables)));
   const failed = results.find(({ errors }) => errors > 0);
   if (failed !== undefined) environment.stderr.write(`dkv: first error: ${failed.firstError}\n`);
-  return failed === undefined ? EXIT_OK : EXIT_FAILED;
+  return failed === undefined && isClean ? EXIT_OK : EXIT_FAILED;
 }
 
 /** The nodes to send to, and which of them has a slot; a server that is not in a cluster has all. */
-async function findWriters(
-  flags: BenchFlags,
-  environment: ToolEnvironment,
-): Promise<{ route: SlotPlaces; writers: readonly ServerAddress[] }> {
+async function findWriters(flags: BenchFlags, environment: ToolEnvironment): Promise<Writers> {
   const client = await openAny(addressesOf(flags), clientOptions(flags, environment));
   const slots = decodeReply(await askMap((words) => client.request(words), "SLOTS"));
   const hash = await askSlotHash((words) => client.request(words));

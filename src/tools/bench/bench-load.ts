@@ -6,28 +6,43 @@ import { createHistogram, type RecordableHistogram } from "node:perf_hooks";
 import { encodeCommand } from "../../resp/request-encoder.ts";
 import { errorOf, type RespClient } from "../client/resp-client.ts";
 import type { ToolEnvironment } from "../environment.ts";
+import type { BenchKeyKind, BenchKeys } from "./bench-keys.ts";
 
 export interface LoadOptions {
   readonly requests: number;
   readonly clients: number;
   readonly pipeline: number;
-  readonly keys: number;
+  readonly keys: BenchKeys;
   readonly valueBytes: number;
+  /** Ends the load early. */
+  readonly signal: AbortSignal;
 }
 
 export interface Workload {
   readonly name: string;
+  readonly kind: BenchKeyKind;
+  /** Whether it makes keys. The others need keys that are there. */
+  readonly makesKeys: boolean;
   /** The words of one command; the key comes second. */
   words(key: string, value: Buffer): readonly (string | Buffer)[];
 }
 
+export const SET: Workload = {
+  name: "set",
+  kind: "key",
+  makesKeys: true,
+  words: (key, value) => ["SET", key, value],
+};
+
 export const WORKLOADS: readonly Workload[] = [
-  { name: "set", words: (key, value) => ["SET", key, value] },
-  { name: "get", words: (key) => ["GET", key] },
-  { name: "incr", words: (key) => ["INCR", `counter:${key}`] },
-  { name: "setex", words: (key, value) => ["SET", key, value, "EX", "3600"] },
-  { name: "del", words: (key) => ["DEL", key] },
+  SET,
+  { name: "get", kind: "key", makesKeys: false, words: (key) => ["GET", key] },
+  { name: "incr", kind: "counter", makesKeys: true, words: (key) => ["INCR", key] },
+  { ...SET, name: "setex", words: (key, value) => ["SET", key, value, "EX", "3600"] },
+  { name: "del", kind: "key", makesKeys: false, words: (key) => ["DEL", key] },
 ];
+
+const DELETED_AT_ONCE = 1000;
 
 export interface LoadResult {
   readonly name: string;
@@ -66,21 +81,21 @@ export async function runLoad(
   const value = Buffer.alloc(options.valueBytes, "x");
   const startMs = clock.monotonicMs();
   const runOne = async (connections: readonly RespClient[]): Promise<void> => {
-    while (progress.left > 0) {
+    while (progress.left > 0 && !options.signal.aborted) {
       const count = Math.min(options.pipeline, progress.left);
       progress.left -= count;
-      const batches = makeBatches(workload, value, count, {
-        connections,
-        route,
-        options,
-        environment,
-      });
+      const commands = Array.from({ length: count }, () =>
+        workload.words(options.keys.draw(workload.kind, workload.makesKeys), value),
+      );
+      const batches = makeBatches(commands, connections, route);
       const startMicros = clock.monotonicMicros();
       await Promise.all(batches.map((batch) => send(batch, progress)));
       latency.record(Math.max(1, Math.round(clock.monotonicMicros() - startMicros)));
     }
   };
-  await Promise.all(clients.map(runOne));
+  // No write may be under way when the keys are deleted.
+  for (const outcome of await Promise.allSettled(clients.map(runOne)))
+    if (outcome.status === "rejected") throw outcome.reason;
   const seconds = (clock.monotonicMs() - startMs) / 1000;
   const { errors, firstError } = progress;
   return { name: workload.name, requests: options.requests, errors, firstError, seconds, latency };
@@ -91,26 +106,32 @@ interface Batch {
   readonly requests: Buffer[];
 }
 
-interface BatchContext {
-  readonly connections: readonly RespClient[];
-  readonly route: SlotPlaces;
-  readonly options: LoadOptions;
-  readonly environment: ToolEnvironment;
+/** Deletes the keys that the loads have written. Returns the first error; empty if there was none. */
+export async function deleteKeys(
+  keys: BenchKeys,
+  connections: readonly RespClient[],
+  route: SlotPlaces,
+): Promise<string> {
+  const progress: Progress = { left: 0, errors: 0, firstError: "" };
+  const commands = keys.written().map((key) => ["DEL", key]);
+  for (let some = next(commands); some.length > 0; some = next(commands))
+    await Promise.all(makeBatches(some, connections, route).map((batch) => send(batch, progress)));
+  return progress.firstError;
+}
+
+/** Leaves the iterator open, which take() does not. */
+function next<T>(items: Iterator<T>): T[] {
+  return Array.from({ length: DELETED_AT_ONCE }, () => items.next().value).filter(Boolean);
 }
 
 function makeBatches(
-  workload: Workload,
-  value: Buffer,
-  count: number,
-  { connections, route, options, environment }: BatchContext,
+  commands: readonly (readonly (string | Buffer)[])[],
+  connections: readonly RespClient[],
+  route: SlotPlaces,
 ): Batch[] {
   const batches: Batch[] = connections.map((client) => ({ client, requests: [] }));
-  for (let each = 0; each < count; each++) {
-    const words = workload.words(`key:${Math.floor(environment.random() * options.keys)}`, value);
-    const key = Buffer.from(words[1]!);
-    const at = route.nodeOf(key);
-    batches[at]!.requests.push(encodeCommand(words));
-  }
+  for (const words of commands)
+    batches[route.nodeOf(Buffer.from(words[1]!))]!.requests.push(encodeCommand(words));
   return batches.filter(({ requests }) => requests.length > 0);
 }
 

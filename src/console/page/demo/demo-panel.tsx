@@ -96,7 +96,7 @@ function Explanation() {
       </p>
       <p>
         The clients are connected to a replica, which forwards each write. The count reads every
-        answered key <code>demo:N</code> from the primaries and compares its value. Delete one,
+        answered key <code>dkv-demo:N</code> from the primaries and compares its value. Delete one,
         count again, and it shows as lost. <code>npm run cluster</code> has real processes to kill.
       </p>
     </details>
