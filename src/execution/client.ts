@@ -84,6 +84,8 @@ export interface RoutingView {
   readonly isPeer: boolean;
   /** Whether READONLY is on. */
   readonly isReadonly: boolean;
+  /** Whether the client has read the map of slots on this connection. */
+  readonly hasReadMap: boolean;
   /** Whether the client's next commands wait until other nodes have answered the forwarded ones. */
   readonly isFull: boolean;
   /** Another node's reply to the current request, once it has come. */

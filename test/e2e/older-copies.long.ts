@@ -2,6 +2,7 @@
 
 import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
 import { cpSync, rmSync, writeFileSync } from "node:fs";
+import { ownSetOf } from "../migration/export/export-support.ts";
 import { type ClusterProcess, DkvCluster, runWithSecret, until } from "../support/dkv-cluster.ts";
 import { runTool } from "../support/tool.ts";
 import { untilServing, whyNoZookeeper } from "../support/zookeeper.ts";
@@ -93,7 +94,9 @@ describe.skipIf(MISSING !== "")("a replica set", () => {
     current.signal("SIGTERM");
     expect(await current.exited()).toBe(0);
     const saved = `${current.directory}.rdb`;
-    expect(await runTool(["export", current.directory, saved])).toMatchObject({ status: 0 });
+    expect(
+      await runTool(["export", current.directory, saved, ...ownSetOf(current.directory)]),
+    ).toMatchObject({ status: 0 });
     expect(await tool("import", saved, "--keep-existing")).toMatchObject({ status: 0 });
     expect(await first.ask("EXISTS", ...LATER)).toBe(LATER.length);
   });

@@ -4,6 +4,7 @@ import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Redis } from "ioredis";
+import { ownSetOf } from "../migration/export/export-support.ts";
 import { field } from "../support/cluster-view.ts";
 import { askAll, until } from "../support/dkv-cluster.ts";
 import { DkvProcess } from "../support/dkv-process.ts";
@@ -178,9 +179,9 @@ test("restore, export, check and repair pass over the receipts in a log", async 
   await run(0, "restore", repository, "--dir", earlier, "--at", moment);
   expect(await contentsOf(earlier)).toEqual([["counted"], "100"]);
 
-  for (const source of [repository, writer.directory]) {
+  for (const source of [[repository], [writer.directory, ...ownSetOf(writer.directory)]]) {
     const file = join(scratch, "dump.aof");
-    await run(0, "export", "--aof", source, file);
+    await run(0, "export", "--aof", ...source, file);
     expect(readFileSync(file, "latin1")).toContain("counted");
     expect(readFileSync(file, "latin1")).not.toContain("only-in-a-receipt");
   }

@@ -1,6 +1,6 @@
 /** Exports and MIGRATE of clusters. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
-import { cpSync } from "node:fs";
+import { cpSync, mkdirSync, readdirSync } from "node:fs";
 import { slotOfName } from "../../src/base/slots/slot.ts";
 import { ExportScene, exportHere, fetchRdb, run } from "../migration/export/export-support.ts";
 import { Gate } from "../migration/export/gate.ts";
@@ -160,14 +160,17 @@ describe("a sharded cluster", () => {
   afterAll(() => cluster?.stop());
 
   test(
-    "gives the keys of its replica set at each node",
+    "gives a file of each replica set to --cluster backup, and none to --rdb",
     async () => {
-      const sets = new Map<string, string[]>();
-      for (const node of cluster.nodes) {
-        const keys = (await keysAt(await loadFrom(node))).sort();
-        sets.set(keys.join(), keys);
-      }
-      expect([sets.size, [...sets.values()].flat().sort()]).toEqual([2, KEYS.toSorted()]);
+      expect(await fetchRdb("redis-cli", port, scene.path("part.rdb"))).toMatchObject({
+        exitCode: 1,
+      });
+      mkdirSync(scene.path("sets"));
+      await Bun.$`redis-cli --cluster backup 127.0.0.1:${port} ${scene.path("sets")}`.quiet();
+      const keys: string[] = [];
+      for (const name of readdirSync(scene.path("sets")).filter((each) => each.endsWith(".rdb")))
+        keys.push(...(await keysAt((await scene.redis(PEER, `sets/${name}`)).port)));
+      expect(keys.sort()).toEqual(KEYS.toSorted());
     },
     TIME_MS,
   );
@@ -219,7 +222,10 @@ describe("a sharded cluster", () => {
       expect((await keysAt(loaded)).sort()).toEqual(KEYS.toSorted());
       expect(await run(loaded, "FCALL one 0")).toEqual([1]);
       const half = await exportHere([...others.map(({ directory }) => directory), "-"]);
-      expect(half.errors).toContain("a replica set seems to be missing");
+      expect(half).toMatchObject({
+        status: 1,
+        errors: expect.stringContaining("no directory has slots"),
+      });
       const stale = await exportHere([
         scene.path("before"),
         ...others.map(({ directory }) => directory),

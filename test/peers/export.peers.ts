@@ -125,7 +125,7 @@ describe.each(PEERS.map((peer) => [peer.name, peer] as const))("%s", (_, peer) =
   test(
     "gets one moment by --rdb under writes, and libraries alone by --functions-rdb",
     async () => {
-      const { port } = await scene.dkv("data");
+      const { port } = await scene.dkv("data", ...AS_REDIS_70);
       await askAll(port, SAMPLE_DATA);
       const writes = new WriteSequence(port);
       await until("all keys are written", async () => writes.hasAllKeys);

@@ -37,8 +37,6 @@ export function backupSources(
     let restored: Promise<RestoringPlace> | undefined;
     return {
       name: set.point.set === SERVER_SET ? "the backup" : `set ${set.point.set} of the backup`,
-      // The cut has given each slot its set, so none can be missing.
-      setId: undefined,
       bytes: SHARE_BYTES,
       async open() {
         restored ??= restore(repository, set, parts);

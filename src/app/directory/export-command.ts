@@ -286,7 +286,7 @@ function describeCommand(command: string): Command {
     .usage("[options] <dir>... <file> | <repository> <file>")
     .argument(
       "<paths...>",
-      "the data directory (the server's --dir), or those of a cluster's nodes, with at least one of each replica set, " +
+      "the data directory (the server's --dir), or those of a cluster's nodes, with a majority of each replica set, " +
         "or a backup's repository (the server's backup-to); " +
         "then the file to write, or - for the standard output",
     )

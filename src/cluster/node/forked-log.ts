@@ -39,13 +39,13 @@ export class ForkedLog {
 
   /** The words for the operator; undefined without a fork. */
   get finding(): string | undefined {
-    const { directory, member } = this.#options;
+    const { directory, member, setId } = this.#options;
     const { fork, commitIndex } = member();
     if (fork === undefined || this.#isGivenUp) return undefined;
     const found = `the replica set lacks acknowledged writes that this node has (frames ${fork.first} to ${commitIndex}): other members run on older copies of their directories, such as snapshots. This node keeps its data, and takes no part`;
     if (!fork.isFinal)
       return `${found} until an election has chosen its log. If none does, start the set's other nodes`;
-    return `${found}. To save the writes, stop it, run \`dkv export ${directory} saved.rdb\`, and load that file with \`dkv import\`. Empty its directory only after that`;
+    return `${found}. To save the writes, stop it, run \`dkv export ${directory} saved.rdb --set ${setId.slice(0, 8)}\`, and load that file with \`dkv import\`. Empty its directory only after that`;
   }
 
   /** Called when the member's fork is new, or has become final. */

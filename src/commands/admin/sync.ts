@@ -3,8 +3,11 @@
  * wants to be a replica is refused.
  */
 import { CommandError } from "../../base/reply-errors.ts";
+import { SLOT_COUNT } from "../../base/slots/slot.ts";
+import { slotCount } from "../../base/slots/slot-ranges.ts";
 import { integerArgument, NOT_AN_INTEGER, SYNTAX_ERROR } from "../../execution/arguments.ts";
 import type { Client } from "../../execution/client.ts";
+import { shardedCluster } from "../../execution/cluster-context.ts";
 import { echoed } from "../../execution/dispatch/error-text.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import { Postponed } from "../../store/units/interrupt.ts";
@@ -12,6 +15,8 @@ import { Postponed } from "../../store/units/interrupt.ts";
 const NO_REPLICAS =
   "ERR dkv sends no stream of commands, so no server can be its replica: copy the data with redis-cli --rdb or dkv export";
 const NO_MARKS = "ERR dkv does not know the length of an RDB beforehand: send REPLCONF capa eof";
+const ONE_SET =
+  "ERR this node has only the keys of its replica set: take a file of each set with redis-cli --cluster backup HOST:PORT DIRECTORY, or one of all with dkv export";
 const PENDING_OUTPUT = "ERR SYNC and PSYNC are invalid with pending output";
 const ADDRESS_BYTES_MAX = 255;
 
@@ -66,9 +71,18 @@ function replconf(context: CommandContext): void {
   reply.ok();
 }
 
+/** `redis-cli --cluster backup` reads the map on each of its connections, and takes a file from each primary. */
+function wouldLackSlots({ server, client }: CommandContext): boolean {
+  const cluster = shardedCluster(server);
+  if (cluster === undefined || client.routing?.hasReadMap === true) return false;
+  const own = cluster.topology.value.setOf(cluster.id);
+  return own !== undefined && slotCount(own.slots) < SLOT_COUNT;
+}
+
 function sync(context: CommandContext): void {
   const { server, client } = context;
   const { takesMarks, isRdbOnly, isFunctionsOnly = false } = wishesByClient.get(client) ?? {};
+  if (isRdbOnly && !isFunctionsOnly && wouldLackSlots(context)) throw new CommandError(ONE_SET);
   if (!isRdbOnly || server.rdbSender === undefined) throw new CommandError(NO_REPLICAS);
   if (!takesMarks) throw new CommandError(NO_MARKS);
   // The file has to hold the client's earlier writes.

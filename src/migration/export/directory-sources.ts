@@ -8,8 +8,12 @@
 import type { Clock } from "../../base/clock.ts";
 import type { FileSystem } from "../../base/disk/file-system.ts";
 import { measureFolder } from "../../base/disk/whole-files.ts";
+import { UNLOGGED } from "../../base/logger.ts";
+import { counted } from "../../base/text/figures.ts";
 import { MemberFile, type MemberState } from "../../cluster/node/member-file.ts";
+import { readKept } from "../../cluster/orphan/kept-documents.ts";
 import { openIndexes } from "../../search/index/indexes.ts";
+import { readIdentity, slotHashOf } from "../../store/directory/identity.ts";
 import {
   IDENTITY_FILE,
   IMPORTING_FILE,
@@ -19,7 +23,8 @@ import { requireOwnPlaces } from "../../store/directory/stamps.ts";
 import { openReadOnly } from "../../store/open-read-only.ts";
 import { ExportError } from "./export-error.ts";
 import type { ExportSource } from "./export-source.ts";
-import type { KeySelection } from "./key-selection.ts";
+import { KeySelection } from "./key-selection.ts";
+import { type ExportedNode, requireCoverage } from "./set-coverage.ts";
 
 export interface DirectoryParts {
   readonly fileSystem: FileSystem;
@@ -58,7 +63,6 @@ function sourceOf(directory: string, parts: DirectoryParts): DirectorySource {
     name: directory,
     bytes: bytesIn(fileSystem, `${directory}/tables`) + bytesIn(fileSystem, `${directory}/wal`),
     member,
-    setId: member?.setId,
     open: () => openReadOnly({ ...options, openIndexes, scratch: parts.makeScratch() }),
   };
 }
@@ -74,6 +78,22 @@ async function newestOf(sources: readonly DirectorySource[]): Promise<DirectoryS
   return logs.sort((a, b) => b.epoch - a.epoch || b.lastIndex - a.lastIndex)[0]!.source;
 }
 
+function requireWhole(
+  sets: ReadonlyMap<string, readonly DirectorySource[]>,
+  { fileSystem }: DirectoryParts,
+  selection = new KeySelection({}),
+): void {
+  const nodeOf = ({ name, member }: DirectorySource): ExportedNode => ({
+    ...member!,
+    own: readKept({ fileSystem, directory: name, logger: UNLOGGED }, member!.clusterId)?.own,
+  });
+  const [some] = [...sets.values()][0]!;
+  requireCoverage(
+    new Map([...sets].map(([setId, sources]) => [setId, sources.map(nodeOf)])),
+    selection.slotsBy(slotHashOf(readIdentity(fileSystem, some!.name))),
+  );
+}
+
 /** Returns one source for a server by itself, or one for each selected replica set. REQUIRES: no server uses the directories. */
 export async function directorySources(
   directories: readonly string[],
@@ -82,7 +102,9 @@ export async function directorySources(
 ): Promise<ExportSource[]> {
   const all = directories.map((directory) => sourceOf(directory, parts));
   const first = all[0]!;
-  const named = selection?.setsAmong([...new Set(all.flatMap(({ setId }) => setId || []))]);
+  const named = selection?.setsAmong([
+    ...new Set(all.flatMap(({ member }) => member?.setId || [])),
+  ]);
   if (all.length === 1 && first.member === undefined) return all;
   const clusterId = first.member?.clusterId;
   const other = all.slice(1).find(({ member }) => !member || member.clusterId !== clusterId);
@@ -95,16 +117,15 @@ export async function directorySources(
   sets.delete("");
   if (sets.size === 0)
     throw new ExportError("no directory has data of a replica set: name those of other nodes");
+  if (named === undefined) requireWhole(sets, parts, selection);
   const sources: ExportSource[] = [];
   for (const [setId, nodes] of sets) {
     if (named?.includes(setId) === false) continue;
     const newest = await newestOf(nodes);
     sources.push(newest);
-    const among =
-      nodes.length === 1
-        ? "It lacks the writes that this node has missed: name the directories of the set's other nodes, too"
-        : `It has the newest log of ${nodes.length} nodes`;
-    parts.note(`replica set ${setId} comes from ${newest.name}. ${among}`);
+    parts.note(
+      `replica set ${setId} comes from ${newest.name}, the newest of ${counted(nodes.length, "log")}`,
+    );
   }
   return sources;
 }

@@ -4,8 +4,6 @@ import type { ReadOnlyStore } from "../../store/open-read-only.ts";
 export interface ExportSource {
   /** For messages. */
   readonly name: string;
-  /** Undefined for a server by itself, and for a snapshot. */
-  readonly setId: string | undefined;
   /** The size of its data, for its share of the progress. */
   readonly bytes: number;
   /** The caller closes the store before it opens this or another source again. */

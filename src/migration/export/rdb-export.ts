@@ -15,7 +15,6 @@ import type { File } from "../../base/disk/file-system.ts";
 import { CommandError } from "../../base/reply-errors.ts";
 import { DATABASE_COUNT_MAX } from "../../base/slots/database.ts";
 import { SLOT_COUNT } from "../../base/slots/slot.ts";
-import { rangesWhere, rangeText, slotCount } from "../../base/slots/slot-ranges.ts";
 import { factsOf } from "../../commands/dump/value-codecs.ts";
 import { featuresOf, type ValueFacts, ValueWriter } from "../../commands/dump/value-writer.ts";
 import {
@@ -59,8 +58,6 @@ const PAGE_KEYS = 512;
 const VECTOR_ACCOUNT_BYTES_MIN = 256 << 20;
 /** The databases that Redis has by default. */
 const DEFAULT_DATABASES = 16;
-/** An empty range is no accident if so many of its slots should have keys: the chance is about e^−20. */
-const EXPECTED_SLOTS_MIN = 20;
 
 export interface ExportOptions {
   /** Undefined: the oldest that holds all data. */
@@ -179,8 +176,6 @@ class RdbExport {
     await this.#write(checksumBytes(this.#crc!));
     for (const piece of this.#commands?.pieces() ?? []) await this.#write(piece);
     this.#noteChanges();
-    if (sources[0]?.setId !== undefined && selection?.wish.set === undefined)
-      this.#noteEmptySlots();
     return { keyCount: this.#keyCount, libraryCount: codes.length, bytes: this.#bytes };
   }
 
@@ -408,17 +403,6 @@ class RdbExport {
     this.#valueShare = () => values.doneCountOf(facts) / (facts.count || 1);
     yield* values.write(facts);
     this.#keyCount++;
-  }
-
-  /** No directory knows the other replica sets of its cluster. But keys spread evenly, so a missing set leaves a gap. */
-  #noteEmptySlots(): void {
-    const empty = rangesWhere((slot) => this.#slotSources[slot] === undefined);
-    const usedShare = 1 - slotCount(empty) / SLOT_COUNT;
-    const gaps = empty.filter((range) => slotCount([range]) * usedShare >= EXPECTED_SLOTS_MIN);
-    if (gaps.length === 0) return;
-    this.#options.note(
-      `slots ${gaps.map(rangeText).join(", ")} have no keys, so a replica set seems to be missing: name the directories of all nodes`,
-    );
   }
 
   #noteChanges(): void {

@@ -47,7 +47,7 @@ async function exported(options: Partial<ExportOptions> = {}): Promise<Buffer> {
   const opened = { store: dkv.server.context.store, epoch: 0, lastIndex: 0, memoryBytes: 0 };
   const open = async () => ({ ...opened, check() {}, async close() {} });
   const pieces: Buffer[] = [];
-  await exportRdb([{ name: "a", setId: undefined, bytes: 0, open }], {
+  await exportRdb([{ name: "a", bytes: 0, open }], {
     dialect: undefined,
     dropped: [],
     commandSpool: undefined,

@@ -2,6 +2,7 @@
 
 import { expect } from "bun:test";
 import { cpSync, readdirSync, rmSync } from "node:fs";
+import { ownSetOf } from "../../migration/export/export-support.ts";
 import { type ClusterProcess, runWithSecret, until } from "../../support/dkv-cluster.ts";
 import { runTool } from "../../support/tool.ts";
 import type { Cause } from "../harness.ts";
@@ -109,7 +110,9 @@ export const CAUSES: readonly Cause<Site>[] = [
           await current.untilLogged("To save the writes");
           await current.stop();
           const saved = `${current.directory}.rdb`;
-          expect(await runTool(["export", current.directory, saved])).toMatchObject({ status: 0 });
+          expect(
+            await runTool(["export", current.directory, saved, ...ownSetOf(current.directory)]),
+          ).toMatchObject({ status: 0 });
           await runTool(["import", saved, "--keep-existing", "-p", `${others[0].port}`]);
           expect(await others[0].ask("GET", "order")).toBe("paid");
           await restartEmpty(current);

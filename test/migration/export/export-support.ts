@@ -6,6 +6,7 @@ import { runExport } from "../../../src/app/directory/export-command.ts";
 import { SystemClock } from "../../../src/base/clock.ts";
 import { DiskFileSystem } from "../../../src/base/disk/file-system.ts";
 import { SystemProcessMemory } from "../../../src/base/memory/process-memory.ts";
+import { MemberFile } from "../../../src/cluster/node/member-file.ts";
 import { askAll, until } from "../../support/dkv-cluster.ts";
 import { DkvProcess } from "../../support/dkv-process.ts";
 import { runCommand } from "../../support/managed-dkv.ts";
@@ -51,6 +52,12 @@ export async function exportHere(
   });
   return { status, errors, output: Buffer.concat(output) };
 }
+
+/** The option with which one node's directory is exported, whatever other nodes have. */
+export const ownSetOf = (directory: string): string[] => [
+  "--set",
+  MemberFile.open(new DiskFileSystem(), directory)!.state.setId,
+];
 
 /** The name and a checksum of each file below a directory. */
 export function fingerprintOf(directory: string): string[] {

@@ -1,11 +1,9 @@
 import { afterAll, beforeAll, beforeEach, expect, spyOn, test } from "bun:test";
-import { slotOfName } from "../../../src/base/slots/slot.ts";
 import type { ExportSource } from "../../../src/migration/export/export-source.ts";
 import { exportRdb } from "../../../src/migration/export/rdb-export.ts";
 import { REDIS_70 } from "../../../src/rdb/rdb-dialects.ts";
 import { LoadingServer } from "../load/loading-server.ts";
 
-const KEYS = Array.from({ length: 400 }, (_, at) => `key:${at}`);
 let scene: LoadingServer;
 const storeOf = () => scene.server.context.store;
 const setAll = (keys: string[]) => scene.ask("MSET", ...keys.flatMap((key) => [key, "v"]));
@@ -14,7 +12,7 @@ const setAll = (keys: string[]) => scene.ask("MSET", ...keys.flatMap((key) => [k
 async function exportSets(...setIds: string[]) {
   const opened = { store: storeOf(), epoch: 0, lastIndex: 0, memoryBytes: 0 };
   const open = async () => ({ ...opened, check() {}, async close() {} });
-  const sources = setIds.map((setId): ExportSource => ({ name: setId, setId, bytes: 0, open }));
+  const sources = setIds.map((setId): ExportSource => ({ name: setId, bytes: 0, open }));
   const notes: string[] = [];
   const { keyCount } = await exportRdb(sources, {
     dialect: REDIS_70,
@@ -48,14 +46,6 @@ test("an export names a feed that is open, and leaves out what has expired", asy
     keyCount: 1,
     notes: [expect.stringContaining("'master'")],
   });
-});
-
-test("an export names the slots of a replica set that is missing", async () => {
-  const isMissing = (key: string) => slotOfName(key, storeOf().slotHash) >= 512;
-  await setAll(KEYS.filter((key) => !isMissing(key)));
-  expect((await exportSets("a")).notes).toEqual([expect.stringMatching(/slots \d{3}-1023/)]);
-  await setAll(KEYS.filter(isMissing));
-  expect((await exportSets("a")).notes).toEqual([]);
 });
 
 test("an export refuses two replica sets with keys of one slot", async () => {

@@ -111,7 +111,7 @@ test.each([
       zset: ["ZRANGE", key, "0", "-1"],
     };
     const elements = (await ask(...read[type])) as string[];
-    return [encoding, encoding === "hashtable" ? elements.sort() : elements];
+    return [encoding, encoding === "hashtable" || type === "set" ? elements.sort() : elements];
   };
   expect(await show(`${prefix}:300`)).toEqual(await show(prefix));
   if (change.includes("'f50'")) await crash();
