@@ -23,7 +23,8 @@ COPY docker/entrypoint.sh /usr/local/bin/docker-entrypoint.sh
 RUN cd /usr/local/bin && chmod 0755 docker-entrypoint.sh \
   && for name in redis-server redis-cli redis-sentinel valkey-server valkey-cli valkey-sentinel; do ln -s docker-entrypoint.sh $name; done
 WORKDIR /opt/dkv
-ENV DKV_DIR=/data DKV_HTTP_PORT=8080 DKV_COMMAND="bun src/main.ts" BUN_RUNTIME_TRANSPILER_CACHE_PATH=0 BUN_GC_TIMER_DISABLE=1
+# The first of DKV_VOLUMES is the default of `dir`, so a configuration file can choose another.
+ENV DKV_VOLUMES=/data DKV_IMAGE_VARIABLES=apply DKV_HTTP_PORT=8080 DKV_COMMAND="bun src/main.ts" BUN_RUNTIME_TRANSPILER_CACHE_PATH=0 BUN_GC_TIMER_DISABLE=1
 USER 999:999
 VOLUME /data
 EXPOSE 6379 16379 8080

@@ -29,5 +29,7 @@ services:
       DKV_ZOOKEEPER: zookeeper1:2181,zookeeper2:2181,zookeeper3:2181/dkv
       DKV_CLUSTER_SECRET_FILE: /run/secrets/cluster-secret
       DKV_REQUIREPASS_FILE: /run/secrets/password
+      # "yes" only without a file of yours, so an empty one ends the start.
+      ALLOW_EMPTY_PASSWORD: ${CLUSTER_PASSWORD_FILE:-yes}
       DKV_BIND: 0.0.0.0
       DKV_PROTECTED_MODE: "no"

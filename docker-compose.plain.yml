@@ -88,12 +88,13 @@ x-node-environment: &node-environment
   DKV_REPLICATION_FACTOR: 3
   DKV_WRITE_QUORUM: 2
   DKV_REDIS_COMPATIBILITY: "7.4"
-  DKV_IMAGE_VARIABLES: apply
   DKV_SENTINEL_PORT: 26379
   DKV_CLUSTER_SECRET_FILE: /run/secrets/cluster-secret
   # Only HAProxy's port is published, and on this machine only, unless CLUSTER_BIND says otherwise.
   DKV_PROTECTED_MODE: "no"
   DKV_REQUIREPASS_FILE: /run/secrets/password
+  # "yes" only without a file of yours, so an empty one ends the start.
+  ALLOW_EMPTY_PASSWORD: ${CLUSTER_PASSWORD_FILE:-yes}
   DKV_SENTINEL_PASSWORD_FILE: /run/secrets/password
 
 services:

@@ -96,13 +96,14 @@ x-node-environment: &node-environment
   DKV_REPLICATION_FACTOR: 3
   DKV_WRITE_QUORUM: 2
   DKV_REDIS_COMPATIBILITY: "7.4"
-  DKV_IMAGE_VARIABLES: apply
   DKV_CLUSTER_AUTO_REBALANCE: ${CLUSTER_AUTO_REBALANCE:-yes}
   DKV_CLUSTER_SLOT_HASH: ${CLUSTER_SLOT_HASH:-crc32}
   DKV_CLUSTER_SECRET_FILE: /run/secrets/cluster-secret
   # Ports are published on this machine only, unless CLUSTER_BIND says otherwise.
   DKV_PROTECTED_MODE: "no"
   DKV_REQUIREPASS_FILE: /run/secrets/password
+  # "yes" only without a file of yours, so an empty one ends the start.
+  ALLOW_EMPTY_PASSWORD: ${CLUSTER_PASSWORD_FILE:-yes}
   # Empty: the address that the node has in the network below.
   DKV_CLUSTER_ANNOUNCE_IP: ${CLUSTER_ANNOUNCE_IP:-}
 

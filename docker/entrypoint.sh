@@ -23,25 +23,29 @@ dkv() {
   exec bun --no-env-file --config=/dev/null --tsconfig-override=/dev/null /opt/dkv/src/main.ts "$@"
 }
 
-# A volume or a file that is mounted for Bitnami's image would otherwise go unnoticed.
-warn_of_mounts() {
-  for name in redis valkey; do
-    if [ -d "/bitnami/$name" ] && [ "${DKV_DIR:-}" = /data ]; then
-      echo "dkv: warning: the data goes to /data, not to /bitnami/$name: mount the volume at /data, or set DKV_DIR" >&2
-    fi
-    for file in "/opt/bitnami/$name/mounted-etc/"*.conf; do
-      case " $* " in
-        *" $file "*) ;;
-        *) [ ! -f "$file" ] || echo "dkv: warning: $file is not read by itself: give it as the first argument" >&2 ;;
-      esac
-    done
+# A file that is mounted for the image of Bitnami or Redis Stack may have a password, so it must not go unread.
+refuse_unread_files() {
+  [ "${DKV_IMAGE_VARIABLES:-}" != ignore ] || return 0
+  for file in /opt/bitnami/redis/mounted-etc/*.conf /opt/bitnami/valkey/mounted-etc/*.conf /redis-stack.conf; do
+    case " $* ${REDIS_OVERRIDES_FILE:-} ${VALKEY_OVERRIDES_FILE:-} " in
+      *[\ =]"$file "*) ;;
+      *) [ ! -f "$file" ] || {
+        echo "dkv: $file would not be read. Add --include $file to the command, or set DKV_IMAGE_VARIABLES=ignore" >&2
+        exit 1
+      } ;;
+    esac
   done
 }
 
+# The tools have to find the same directory as the server.
+for volume in /bitnami/redis /bitnami/valkey; do
+  [ ! -d "$volume" ] || export DKV_VOLUMES="$volume/data:${DKV_VOLUMES:-}"
+done
+
 serve() {
-  warn_of_mounts "$@"
-  # Redis's image works in /data.
-  if [ ! -e "${1:-.}" ] && [ -f "/data/$1" ]; then cd /data; fi
+  refuse_unread_files "$@"
+  # Redis's image works in /data, which is what `dir ./` of its configuration file means.
+  if [ "$PWD" = /opt/dkv ] && [ ! -f "./${1:-}" ]; then cd /data; fi
   dkv server "$@"
 }
 
@@ -64,12 +68,12 @@ esac
 
 case "${1:-}" in
   # Some of these are programs of the system, too.
-  server | gateway | check | repair | users | cli | cluster | bench | import | export | restore | verify | backup | playground | help) dkv "$@" ;;
-  /opt/bitnami/scripts/*/run.sh) shift && serve "$@" ;;
+  gateway | check | repair | users | cli | cluster | bench | import | export | restore | verify | backup | playground | help) dkv "$@" ;;
+  server | /opt/bitnami/scripts/*/run.sh) shift && serve "$@" ;;
   "" | -*) serve "$@" ;;
 esac
 if is_program "$1"; then exec "$@"; fi
 case "$1" in
-  *.conf) serve "$@" ;;
+  *.conf | */*) serve "$@" ;;
   *) dkv "$@" ;;
 esac

@@ -14,11 +14,12 @@
  *   bun src/main.ts cli | cluster | bench | import …         tools that talk to servers (src/tools)
  */
 
-import { existsSync, mkdirSync, mkdtempSync, rmSync, statSync } from "node:fs";
+import { existsSync, mkdtempSync, rmSync, statSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, resolve as resolvePath } from "node:path";
 import packageJson from "../package.json" with { type: "json" };
 import { configureGateway, gatewayHelp } from "./app/gateway/gateway-config.ts";
+import { takeDirectory } from "./app/node/data-directory.ts";
 import { divideMemory } from "./app/node/memory-plan.ts";
 import { openRing } from "./app/node/multiplexing.ts";
 import type { NodeParts, RunningNode } from "./app/node/node-parts.ts";
@@ -28,7 +29,6 @@ import { startStorageWorkers } from "./app/node/storage-workers.ts";
 import { TlsSetup } from "./app/node/tls-setup.ts";
 import { WarmUp } from "./app/warm-up/warm-up.ts";
 import { type Clock, SystemClock } from "./base/clock.ts";
-import { DirectoryLock } from "./base/disk/directory-lock.ts";
 import { DiskFileSystem } from "./base/disk/file-system.ts";
 import { readTextFile } from "./base/disk/text-file.ts";
 import { CorruptionError, DiskError, StartupError } from "./base/errors.ts";
@@ -37,19 +37,21 @@ import { MemoryAccount } from "./base/memory/memory-account.ts";
 import { SystemProcessMemory } from "./base/memory/process-memory.ts";
 import { reportReady, startInBackground } from "./base/process/background.ts";
 import { stopCollectorTimer } from "./base/process/collector-timer.ts";
+import { hideLastArguments } from "./base/process/command-line.ts";
 import { SystemHost } from "./base/process/host.ts";
 import { restartProgram } from "./base/process/own-program.ts";
 import { keepPidFile } from "./base/process/pid-file.ts";
 import { ServiceManager } from "./base/process/service-manager.ts";
 import { widenPool } from "./base/process/thread-pool.ts";
-import { finishLeaving, giveUpData } from "./cluster/node/leave-set.ts";
+import { giveUpData } from "./cluster/node/leave-set.ts";
 import { Config, type ConfigSources, whyNoReload } from "./config/config.ts";
 import { informationFor } from "./config/help.ts";
 import { LOADED_BYTES_MIN } from "./config/memory-limit.ts";
+import { firstSecretIn } from "./config/mistakes/misplaced-secrets.ts";
+import { refuseMissingPrerequisites } from "./config/mistakes/missing-protection.ts";
 import type { HttpPort, HttpPortOptions } from "./http/http-port.ts";
 import { passRedisFiles } from "./migration/load/first-start.ts";
 import { openTablesMax } from "./server/ports/admission.ts";
-import { refuseUnfinishedRestore, STORE_FOLDERS } from "./store/directory/layout.ts";
 import { PoisonedFrameError } from "./wal/frame.ts";
 
 /** A service manager may signal the whole process group, so one request to stop arrives twice. */
@@ -65,15 +67,8 @@ type ServerKind = "server" | "gateway";
 /** The node that `config` describes. Its parts are made here, from the real clock, disk and network. */
 async function startNode(config: Config, parts: NodeParts): Promise<RunningNode> {
   const warmUp = new WarmUp(parts, parts.logger.child("server"));
-  if (!config.get("cluster-enabled")) {
-    if (config.get("zookeeper") !== "")
-      parts.logger.child("server").warn({}, "zookeeper has no effect without cluster-enabled yes");
-    if (config.get("sentinel-port") !== 0)
-      parts.logger
-        .child("server")
-        .warn({}, "sentinel-port has no effect without cluster-enabled yes");
+  if (!config.get("cluster-enabled"))
     return startStandalone(parts, (store) => warmUp.beforeServing(store));
-  }
   // Loaded only here: a server by itself starts sooner (`npm run bench -- start`).
   const [{ clusterSettings }, { openCoordinator }, { ClusterServer }] = await Promise.all([
     import("./app/node/cluster-settings.ts"),
@@ -139,20 +134,6 @@ function onStopRequest(clock: Clock, stop: () => void): () => void {
 
 const randomBytes = (bytes: number) => crypto.getRandomValues(new Uint8Array(bytes));
 
-/** Throws StartupError. */
-function makeDataDirectory(directory: string): void {
-  if (existsSync(directory) && !statSync(directory).isDirectory())
-    throw new StartupError(`dir '${directory}' is a file; it has to be a directory`);
-  try {
-    mkdirSync(directory, { recursive: true });
-  } catch (cause) {
-    throw new StartupError(
-      `cannot create dir '${directory}': ${(cause as Error).message}. Make it for this user, or choose another with --dir`,
-      { cause },
-    );
-  }
-}
-
 /** Undefined: nothing is to be told. */
 function findServiceManager(config: Config): ServiceManager | undefined {
   const mode = config.get("supervised");
@@ -206,16 +187,6 @@ function reloadAtSignal(
   });
 }
 
-/** Throws StartupError. */
-function takeDirectory(fileSystem: DiskFileSystem, directory: string): DirectoryLock {
-  makeDataDirectory(directory);
-  const lock = DirectoryLock.acquire(directory, STORE_FOLDERS);
-  // A node of a cluster would join before it opens its store.
-  refuseUnfinishedRestore(fileSystem, directory);
-  finishLeaving(fileSystem, directory);
-  return lock;
-}
-
 async function serve(
   kind: ServerKind,
   sources: ConfigSources,
@@ -228,7 +199,7 @@ async function serve(
   const tls = tlsSetup?.credentials;
   const fileSystem = openFileSystem(clock, logger.child("server"));
   const directory = config.get("dir");
-  const lock = kind === "gateway" ? undefined : takeDirectory(fileSystem, directory);
+  const lock = kind === "gateway" ? undefined : takeDirectory(fileSystem, config);
   const log = logger.child("server");
   for (const warning of config.warnings) log.warn({}, warning);
   const tellManager = announceProcess(config, log);
@@ -456,15 +427,24 @@ const SUBCOMMANDS: Readonly<Record<string, (argv: readonly string[]) => Promise<
   playground: ([, ...argv]) => playground(argv),
 };
 
+/** Removes the first argument that may be a secret from the list of processes, and all after it. */
+function hideSecrets(argv: readonly string[]): void {
+  const first = firstSecretIn(argv);
+  if (first !== -1) hideLastArguments(argv.length - first);
+}
+
 function main(argv: readonly string[]): Promise<void> {
   const [name = ""] = argv;
   if (name === "help") return startServer(["--help"]);
   if (SERVER_NAMES.test(name)) return startServer(argv.slice(1));
-  if (Object.hasOwn(SUBCOMMANDS, name)) return SUBCOMMANDS[name]!(argv);
+  if (Object.hasOwn(SUBCOMMANDS, name)) {
+    if (name !== "server" && name !== "gateway") hideSecrets(argv);
+    return SUBCOMMANDS[name]!(argv);
+  }
   if (/^[a-z]+$/.test(name) && !existsSync(name)) {
     const names = Object.keys(SUBCOMMANDS).join(", ");
     throw new StartupError(
-      `there is neither a command nor a configuration file '${name}'.\nCommands: ${names}; see ${COMMAND} --help`,
+      `the first argument is neither a command nor a configuration file.\nCommands: ${names}; see ${COMMAND} --help`,
     );
   }
   return startServer(argv);
@@ -493,10 +473,13 @@ async function startServer(argv: readonly string[], kind: ServerKind = "server")
     process.stdout.write(information);
     return;
   }
+  // It starts the program again with the arguments that the list of processes shows.
   stopCollectorTimer();
+  hideSecrets(argv);
   const sources = { argv, environment: process.env };
   const config = Config.load(sources);
   if (kind === "gateway") configureGateway(config);
+  else refuseMissingPrerequisites(config);
   if (config.get("daemonize") && findServiceManager(config) === undefined) {
     if (argv[0] === "-")
       throw new StartupError(
@@ -504,7 +487,11 @@ async function startServer(argv: readonly string[], kind: ServerKind = "server")
       );
     process.exit(await startInBackground([kind, ...argv, "--daemonize", "no"]));
   }
-  const logger = createLogger({ level: config.get("loglevel"), file: config.get("logfile") });
+  const logger = createLogger({
+    level: config.get("loglevel"),
+    file: config.get("logfile"),
+    hidesKeys: () => config.get("hide-user-data-from-log"),
+  });
   config.onChange("loglevel", (level) => logger.setLevel(level));
   try {
     await serve(kind, sources, config, logger);

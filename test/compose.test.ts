@@ -157,7 +157,7 @@ describe("docker-compose.plain.yml", () => {
     for (const { environment } of plainNodes) {
       const variables = Object.entries(environment).map(([name, value]) => [
         name,
-        `${value}`
+        withDefaults(`${value}`)
           .replace("/run/secrets/password", join(ROOT, "docker/no-password"))
           .replace("/run/secrets/cluster-secret", "docker/cluster-secret"),
       ]);

@@ -42,6 +42,8 @@ export interface LoggerOptions {
   readonly level: LogLevel;
   /** Empty: standard output. */
   readonly file: string;
+  /** Asked for each line. True: the line names no key. */
+  readonly hidesKeys?: () => boolean;
   /** On every line, such as the node's name. */
   readonly fields?: LogFields;
 }
@@ -57,6 +59,14 @@ const STDOUT = 1;
 const FILE_MODE = 0o640;
 /** Of lines that cannot be written, as on a full disk; more are dropped. */
 const WAITING_BYTES_MAX = 1 << 20;
+
+/** In a line of JSON: the fields that have a key, and quotations within a text, which is how messages show keys. */
+const KEY_FIELD = /"(key|destination)":"(?:[^"\\]|\\.)*"/g;
+const QUOTATION = /\\"(?:[^"\\]|\\[^"])*\\"/g;
+
+function withoutKeys(line: string): string {
+  return line.replace(KEY_FIELD, '"$1":"(redacted)"').replace(QUOTATION, "(redacted)");
+}
 
 type Destination = ReturnType<typeof pino.destination>;
 
@@ -141,6 +151,7 @@ export function createLogger(options: LoggerOptions): RootLogger {
       timestamp: pino.stdTimeFunctions.isoTime,
       formatters: { level: (label) => ({ level: label }) },
       serializers: { error: pino.stdSerializers.err },
+      hooks: { streamWrite: (line) => (options.hidesKeys?.() === true ? withoutKeys(line) : line) },
     },
     destination,
   );

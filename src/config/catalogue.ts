@@ -14,7 +14,6 @@ export interface CatalogueEntry {
   readonly isImmutable: boolean;
   readonly isSecret: boolean;
   readonly isShownByRedis?: boolean;
-  readonly isLenient?: boolean;
   /** False: Redis knows it, here it has no effect. */
   readonly hasEffect: boolean;
 }

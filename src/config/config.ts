@@ -5,7 +5,8 @@
  * Invariant: every directive of the catalogue has a value, whether it was given or not.
  */
 
-import { statSync } from "node:fs";
+import { existsSync, statSync } from "node:fs";
+import { resolve } from "node:path";
 import { readTextFile } from "../base/disk/text-file.ts";
 import { StartupError } from "../base/errors.ts";
 import { secretWarnings } from "../base/secrets.ts";
@@ -19,7 +20,12 @@ import {
   RENAME_COMMAND,
   USER,
 } from "./catalogue.ts";
-import type { ConfigValues, DirectiveName, DirectiveValues } from "./directives.ts";
+import {
+  type ConfigValues,
+  DIRECTIVE_NAMES,
+  type DirectiveName,
+  type DirectiveValues,
+} from "./directives.ts";
 import { isIgnoredName, LACKING, whyLacking } from "./ignored-directives.ts";
 import { readImageVariables } from "./image-variables.ts";
 import type { Parsed } from "./kinds.ts";
@@ -32,14 +38,14 @@ import {
   memoryLimitBytes,
   thisMachine,
 } from "./memory-limit.ts";
+import { isFileOfSecret, looksLikePath, NO_SUCH_FILE } from "./mistakes/misplaced-secrets.ts";
+import { refuseEmptySecrets } from "./mistakes/missing-protection.ts";
 import {
   directivesOfModule,
   directiveTextOf,
-  isOfModule,
   optionTextOf,
   SEARCH_OPTIONS,
 } from "./module-directives.ts";
-import { pathWarnings } from "./paths.ts";
 import { quoteArgument } from "./quoting.ts";
 import { type RenamedCommand, readRenames } from "./renamed-commands.ts";
 import { type Change, replaceFile, rewriteText } from "./rewrite.ts";
@@ -47,13 +53,13 @@ import {
   type Assignment,
   configurationError,
   displayLine,
-  readEnvironment,
   readFileSource,
   readFlags,
   refusal,
+  refuseMisplacedSecret,
   STDIN,
 } from "./sources.ts";
-import { turnsTlsOn, withoutTls } from "./without-tls.ts";
+import { readEnvironment } from "./variables.ts";
 
 export interface ConfigSources {
   /** Arguments behind the program's name. */
@@ -90,7 +96,7 @@ function setFailed(name: string, problem: string): string {
   return `ERR CONFIG SET failed (possibly related to argument '${name}') - ${problem}`;
 }
 
-function initialSlots(hasTls: boolean): Map<string, Slot> {
+function initialSlots(): Map<string, Slot> {
   const slots = new Map<string, Slot>();
   for (const name of ALL_NAMES) {
     const entry = lookUp(name)!;
@@ -98,7 +104,7 @@ function initialSlots(hasTls: boolean): Map<string, Slot> {
     const parsed = parseArguments(entry, defaultArguments(entry), undefined);
     if ("error" in parsed) throw new Error(`default of ${name}: ${parsed.error}`);
     slots.set(entry.name, {
-      entry: hasTls ? entry : withoutTls(entry),
+      entry,
       value: parsed.value,
       isIncluded: false,
       outside: undefined,
@@ -133,17 +139,25 @@ function withModuleArguments(assignments: readonly Assignment[]): Assignment[] {
 function isOnlyForFiles(assignment: Assignment): boolean {
   const name = assignment.name.toLowerCase();
   if (lookUp(name) !== undefined) return false;
-  return isIgnoredName(name) || isOfModule(name) || moduleDirectivesOf(assignment) !== undefined;
+  return isIgnoredName(name) || moduleDirectivesOf(assignment) !== undefined;
 }
 
-/** Returns why dkv does not honour a line with which an earlier release started; undefined for any other line. */
-function whyIgnored({ name, args }: Assignment): string | undefined {
-  const entry = lookUp(name);
-  if (entry === undefined) return whyLacking(name.toLowerCase(), args.join(" "));
-  const parsed = parseArguments(entry, args, undefined);
-  if ("value" in parsed) return whyLacking(entry.name, args.join(" "));
-  const isLenient = entry.isLenient === true || isOfModule(entry.name);
-  return isLenient ? `its value is not valid: ${parsed.error}` : undefined;
+/** Throws StartupError for a value that dkv would not honour. */
+function refuseLacking(assignment: Assignment): void {
+  const { name, args, place } = assignment;
+  const problem = whyLacking(lookUp(name)?.name ?? name.toLowerCase(), args.join(" "));
+  if (problem !== undefined)
+    throw configurationError(place, displayLine(assignment), `${problem}. Remove this setting`);
+}
+
+/** Throws StartupError for a secret in place of its file, which later messages would repeat as a path. */
+function refuseSecretsAsFiles(config: Config): void {
+  for (const name of DIRECTIVE_NAMES) {
+    const value = config.get(name);
+    if (!name.endsWith("-file") || !isFileOfSecret(name) || value === "") continue;
+    if (!looksLikePath(`${value}`) && !existsSync(resolve(config.get("dir"), `${value}`)))
+      throw new StartupError(`${name} (${config.originOf(name)?.place}) ${NO_SUCH_FILE}`);
+  }
 }
 
 const SECRET_FILE_VARIABLE = /^(DKV|REDIS|VALKEY)_\w*(PASS|SECRET|AUTH)\w*_FILE$/;
@@ -184,6 +198,8 @@ export class Config {
   readonly file: string | undefined;
   /** What should be logged once at start: directives without effect and the like. */
   readonly warnings: readonly string[];
+  /** The directories at which dkv's image expects a volume; empty outside the image. */
+  readonly imageVolumes: readonly string[];
   /** The memory of the container or the machine, or this node's part of it. */
   readonly machineBytes: number;
   readonly #defaultBudgetBytes: number;
@@ -194,8 +210,8 @@ export class Config {
   readonly #slots: ReadonlyMap<string, Slot>;
   /** Invariant: holds the value of every directive in #slots; read by constant name, so a plain object. */
   readonly #values: Record<string, unknown> = {};
-  /** Canonical names that a source gave at the start. */
-  readonly #given = new Set<string>();
+  /** The last assignment of each canonical name that a source gave at the start. */
+  readonly #given = new Map<string, Assignment>();
   /** Canonical names that CONFIG SET changed since the start. */
   readonly #changed = new Set<string>();
   /** The values that the sources had when they were last read, or written by CONFIG REWRITE. */
@@ -212,12 +228,16 @@ export class Config {
     const fromFile = flags.file === undefined ? [] : readFileSource(flags.file);
     const own = [...fromFile, ...environment.assignments, ...flags.assignments];
     const image = readImageVariables(sources.environment, imageModeOf(own), own);
-    return new Config({
+    const config = new Config({
       file: flags.file === STDIN ? undefined : flags.file,
       assignments: [...image.assignments, ...own],
       warnings: [...environment.warnings, ...image.warnings],
       machine: sources.machine ?? thisMachine(),
+      imageVolumes: image.volumes,
     });
+    refuseEmptySecrets(config, [...environment.unset, ...image.unset], sources.environment);
+    refuseSecretsAsFiles(config);
+    return config;
   }
 
   /** Takes assignments that have been read already. Throws StartupError. */
@@ -230,24 +250,24 @@ export class Config {
     assignments: readonly Assignment[];
     warnings: readonly string[];
     machine: MachineView;
+    imageVolumes?: readonly string[];
   }) {
     this.file = options.file;
-    const hasTls = options.assignments.some(turnsTlsOn);
-    this.#slots = initialSlots(hasTls);
+    this.imageVolumes = options.imageVolumes ?? [];
+    this.#slots = initialSlots();
     const warnings = [...options.warnings];
     const withoutEffect = new Set<string>();
     const renames: RenamedCommand[] = [];
     for (const assignment of withModuleArguments(options.assignments)) {
       const name = assignment.name.toLowerCase();
-      const problem = whyIgnored(assignment);
+      refuseMisplacedSecret(assignment);
+      refuseLacking(assignment);
       if (name === RENAME_COMMAND) renames.push(...readRenames(assignment));
       else if (name === USER) this.userLines.push(assignment);
-      else if (problem !== undefined)
-        warnings.push(`${name} is ignored (${assignment.place}): ${problem}`);
       else if (isOnlyForFiles(assignment)) withoutEffect.add(name);
       else {
         const entry = this.#assign(assignment);
-        this.#given.add(entry.name);
+        this.#given.set(entry.name, assignment);
         if (!entry.hasEffect) withoutEffect.add(entry.name);
       }
     }
@@ -262,7 +282,7 @@ export class Config {
     if (this.memoryBytes < LOADED_BYTES_MIN) warnings.push(BUDGET_RAISED);
     this.renamedCommands = renames;
     warnings.push(...secretWarnings(this));
-    this.warnings = [...warnings, ...pathWarnings(this, hasTls)];
+    this.warnings = warnings;
   }
 
   /** maxmemory, or what was derived for it: the budget of the whole process. */
@@ -305,6 +325,11 @@ export class Config {
   /** Whether the file, the environment or the command line has the directive. */
   isGiven(name: DirectiveName): boolean {
     return this.#given.has(name);
+  }
+
+  /** Returns the assignment that gave the directive its value at the start; undefined if it has its default. */
+  originOf(name: DirectiveName): Assignment | undefined {
+    return this.#given.get(name);
   }
 
   /** Whether the directive was given, or changed by CONFIG SET. */

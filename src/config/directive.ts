@@ -32,8 +32,6 @@ export interface Directive<T> {
   readonly isSecret: boolean;
   /** CONFIG GET shows this secret all the same, because Redis does. */
   readonly isShownByRedis?: boolean;
-  /** An earlier release started with any value. So one that is not valid gets a warning, and does not end the start. */
-  readonly isLenient?: boolean;
   readonly help: string;
 }
 
@@ -42,7 +40,6 @@ interface Details {
   readonly help: string;
   readonly isSecret?: boolean;
   readonly isShownByRedis?: boolean;
-  readonly isLenient?: boolean;
 }
 
 function define<T>(section: Section, kind: Kind<T>, details: Details, isImmutable: boolean) {

@@ -88,7 +88,7 @@ const NETWORK = {
 const PROCESS = {
   "image-variables": fixed("process", choice("warn", "apply", "ignore"), {
     default: "warn",
-    help: "What the variables of the images of Redis, Valkey and Bitnami do, such as REDIS_PASSWORD and VALKEY_EXTRA_FLAGS. With `warn` they have no effect, and the log names them. With `apply`, dkv's own settings still win.",
+    help: "What the variables of the images of Redis, Valkey and Bitnami do, such as REDIS_PASSWORD and VALKEY_EXTRA_FLAGS. With `warn` they have no effect, as with redis-server, and the log names them. dkv's image sets `apply`.",
   }),
   daemonize: fixed("process", yesNo(), {
     default: "no",
@@ -137,7 +137,7 @@ const SECURITY = {
 const DATA = {
   dir: fixed("data", directory(), {
     default: "./data",
-    help: "Directory of the data, created if it is missing. One process at a time uses it.",
+    help: "Directory of the data. It has to exist if a configuration file names it, and is created otherwise. One process at a time uses it.",
   }),
   appendfsync: settable("data", choice("everysec", "always", "no"), {
     default: "always",
@@ -176,7 +176,6 @@ const IMPORT = {
   }),
   "aof-load-corrupt-tail-max-size": settable("import", integer(UNBOUNDED), {
     default: "0",
-    isLenient: true,
     help: "An AOF that is corrupt near its end is imported up to there, if fewer bytes than this follow its last whole command. 0: it is refused.",
   }),
   replicaof: fixed("import", hostAndPort(), {
@@ -306,7 +305,6 @@ const CLIENTS = {
   }),
   "locale-collate": settable("clients", localeName(), {
     default: "",
-    isLenient: true,
     help: "The locale by which SORT ALPHA orders texts in UTF-8, such as de_DE.UTF-8. Empty, C or POSIX: by their bytes. Give all nodes of a cluster the same.",
   }),
   "busy-reply-threshold": settable("clients", integer(UNBOUNDED), {
@@ -352,6 +350,10 @@ const LOG = {
     default: "",
     help: "File for the log, one JSON object per line; empty: standard output.",
   }),
+  "hide-user-data-from-log": settable("log", yesNo(), {
+    default: "no",
+    help: "Leave out the names of keys, too, which lines on corruption, internal errors and imports have. The log never has values.",
+  }),
   "slowlog-log-slower-than": settable("log", integer({ ...UNBOUNDED, min: -1 }), {
     default: "10000",
     help: "Microseconds from which a command enters the SLOWLOG; 0: all, -1: none.",
@@ -362,12 +364,10 @@ const LOG = {
   }),
   "slowlog-entry-max-argc": settable("log", integer({ min: 2, max: 2 ** 31 - 1 }), {
     default: "32",
-    isLenient: true,
     help: "Arguments that an entry of the SLOWLOG keeps; at most 1024 count.",
   }),
   "slowlog-entry-max-string-len": settable("log", integer({ ...UNBOUNDED, min: 1 }), {
     default: "128",
-    isLenient: true,
     help: "Bytes that it keeps of each. The arguments of an entry take at most 64 KiB together.",
   }),
   "latency-monitor-threshold": settable("log", integer(UNBOUNDED), {

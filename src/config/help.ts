@@ -146,17 +146,20 @@ and from the command line, in this order; the last value counts.
 - **File**: one directive per line, \`#\` starts a comment line, values with spaces are quoted: \`"…"\` with the escapes
   \`\\n \\r \\t \\b \\a \\xHH \\" \\\\\`, or \`'…'\` with \`\\'\` only. \`include other.conf\` is relative to the file that has it and may
   contain \`*\` and \`?\`. UTF-8, UTF-16 and Windows-1252 are read, with any line ends.
-- **Environment**: \`DKV_\` and the name in capitals, dashes as underscores. An empty variable counts as unset. A secret
-  may also come from the file that \`DKV_<NAME>_FILE\` names; a line break at its end is dropped.
-- **Variables of other images**, such as \`REDIS_PASSWORD\`, [apply with \`image-variables apply\`](docker.md#in-place-of-rediss-image).
+- **Environment**: \`DKV_\` and the name in capitals, dashes as underscores. A secret may also come from the file that
+  \`DKV_<NAME>_FILE\` names; line breaks at its end are dropped.
+- **An empty variable** counts as unset. But it ends the start if it would leave out a password, \`aclfile\`, \`zookeeper-auth\` or \`backup-key-file\`,
+  and so does an empty file of a password. \`ALLOW_EMPTY_PASSWORD=yes\` allows an empty password.
+- **Variables of other images**, such as \`REDIS_PASSWORD\`, [apply in dkv's image](docker.md#in-place-of-rediss-image).
 - **Command line**: \`--name value …\`, \`--name=value\`, or one argument \`"--name value"\`, as manifests often have it. The second
   form takes values that begin with \`--\`. \`--include file\` reads a file at that place; its path starts at the working directory.
-- **Relative paths** of \`aclfile\` and the \`tls-\` files start at \`dir\` if that is given, as in Redis. A file that is only in the working
-  directory is used, with a warning. All other paths start at the working directory, also \`logfile\`, \`pidfile\` and \`unixsocket\`.
+- **Relative paths** of \`aclfile\` and the \`tls-\` files start at \`dir\` if that is given, as in Redis.
+  All other paths start at the working directory, also \`logfile\`, \`pidfile\` and \`unixsocket\`.
 - **Sizes**: \`1k\` is 1000 bytes, \`1kb\` 1024; likewise \`m\`, \`mb\`, \`g\`, \`gb\`.
 - \`rename-command\` [disables or renames a command](security.md#disabling-and-renaming-commands).
 - \`user NAME RULE …\` [defines a user](users.md#where-users-are-kept).
-- An unknown directive ends the start. In the environment it is only a warning, since other programs set variables too.
+- An unknown directive ends the start, also in a variable. \`DKV_URL\`, \`DKV_URI\`, \`DKV_HOST\`, \`DKV_VERSION\` and \`DKV_IMAGE\` are free for your own use.
+- An error names the file and line, the flag or the variable. It shows values as \`***\`, since any of them may be a misplaced password.
 - \`CONFIG SET\` changes the directives marked yes, \`CONFIG REWRITE\` writes such changes into the file and leaves its
   other lines as they are. It answers with an error if the environment or the command line will undo one of them.
   A node of a cluster refuses to change \`appendfsync\`: restart it with the new value.
@@ -180,7 +183,7 @@ Old names of these: ${codeList(ignoredAliases)}.
 
 These old names stand for directives of the tables above, and take effect: ${codeList(effectiveAliases)}.
 
-These would change a result. CONFIG SET refuses any but the accepted value. In a file such a value is ignored, with a warning of its own.
+These would change a result. The start and CONFIG SET refuse any but the accepted value.
 
 | directive | accepted | |
 | --- | --- | --- |

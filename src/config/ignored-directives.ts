@@ -2,8 +2,7 @@
  * The directives of Redis 2.8 to 8.8, of its modules and of Valkey 7.2 to 9 that have no effect in dkv, and why.
  *
  *     HARMLESS   no value changes a result. A file may have them. CONFIG SET takes those of Redis 7.0 (redis-directives.ts).
- *     LACKING    other values would change a result. CONFIG SET refuses them by name. In a file they get a warning with their
- *                name, because earlier releases started with them.
+ *     LACKING    other values would change a result, or give access. The start and CONFIG SET refuse them by name.
  */
 
 /** The names for each reason. */
@@ -46,10 +45,10 @@ const HARMLESS: Readonly<Record<string, string>> = {
   "they tune sockets and handshakes": `
     bind-source-addr gopher-enabled mptcp rdma-bind rdma-completion-vector rdma-port rdma-rx-size socket-mark-id tcp-backlog
     tcp-keepalive-probes tls-ciphersuites tls-dh-params-file tls-session-cache-size tls-session-cache-timeout
-    tls-session-caching unixsocketgroup`,
+    tls-session-caching`,
   "they concern the process, its log and its statistics": `
     always-show-logo cluster-announce-human-nodename cluster-compatibility-sample-ratio crash-log-enabled
-    crash-memcheck-enabled debug-context enable-debug-assert extended-redis-compatibility hide-user-data-from-log
+    crash-memcheck-enabled debug-context enable-debug-assert extended-redis-compatibility
     ignore-warnings key-memory-histograms log-format log-timestamp-format oom-score-adj oom-score-adj-values
     proc-title-template req-res-logfile set-proc-title syslog-enabled syslog-facility syslog-ident use-exit-on-panic
     watchdog-period search-_info-on-zero-indexes`,
@@ -88,6 +87,10 @@ export const LACKING: ReadonlyMap<string, Lack> = new Map(
     "lua-enable-deprecated-api": { only: "no", advice: NO_OLD_LUA },
     "lua-enable-insecure-api": { only: "no", advice: NO_OLD_LUA },
     "client-default-resp": { only: "2", advice: "let clients send HELLO 3" },
+    unixsocketgroup: {
+      only: "",
+      advice: "the socket has the group of the process, or of a setgid directory",
+    },
     "import-mode": { only: "no", advice: "keys always expire; copy data with dkv import" },
     "cluster-databases": { only: "1", advice: "use cluster-mode plain for more databases" },
     "cluster-announce-client-ipv4": { only: "", advice: "use cluster-announce-ip" },

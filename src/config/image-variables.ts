@@ -2,15 +2,17 @@
  * The variables by which the images of Bitnami, Valkey and Redis Stack are configured: REDIS_PASSWORD, VALKEY_EXTRA_FLAGS and
  * the like. Such a variable is often meant for a client in the same environment, so `image-variables` decides what happens.
  *
- * A directive that dkv's own sources give keeps that value. Messages name a variable, and never show its value.
+ * A variable that contradicts dkv's own sources ends the start. Messages name a variable, and never show its value.
+ *
+ * dkv's image lists the places of its volumes in DKV_VOLUMES, with colons between them. The first is the default of `dir`.
  */
 
 import { StartupError } from "../base/errors.ts";
 import { lookUp, RENAME_COMMAND } from "./catalogue.ts";
 import type { DirectiveValues } from "./directives.ts";
-import { type Assignment, readFlags, readSecret, toVariable } from "./sources.ts";
+import { type Assignment, readFlags } from "./sources.ts";
+import { type Environment, readSecret, toVariable, type UnsetVariable } from "./variables.ts";
 
-type Environment = Readonly<Record<string, string | undefined>>;
 /** A directive and its arguments. */
 type Line = readonly [name: string, ...args: string[]];
 
@@ -36,7 +38,9 @@ const TLS_DIRECTIVES = {
   TLS_AUTH_CLIENTS: "tls-auth-clients",
 };
 const NO_REPLICAS =
-  "asks for a replica, and dkv would be a server by itself. Use the nodes of a plain cluster: see docs/high-availability.md";
+  "asks for replication, and dkv would be a standalone server. Use the nodes of a plain cluster: see docs/high-availability.md";
+const FOR_ANOTHER_PROGRAM =
+  "If the variable is meant for another program, set DKV_IMAGE_VARIABLES=ignore";
 
 /** The images split flags at white space, and know no quotes. */
 function flagLines(value: string): Line[] {
@@ -76,6 +80,7 @@ const PREFIXED: Readonly<Record<string, ImageVariable>> = {
       return [...commands].map((command) => [RENAME_COMMAND, command, ""]);
     },
   },
+  RDB_POLICY: { directive: "save", lines: (value) => [["save", value.replaceAll("#", " ")]] },
   OVERRIDES_FILE: {
     lines: (path) =>
       readFlags(["--include", path]).assignments.map(({ name, args }) => [name, ...args]),
@@ -92,6 +97,13 @@ const VARIABLES: readonly (ImageVariable & { name: string; prefix: string })[] =
     when: YES,
     lines: () => [["protected-mode", "no"]],
   },
+  ...["redisearch", "redistimeseries", "redisbloom"].map((module) => ({
+    name: `${module.toUpperCase()}_ARGS`,
+    prefix: "",
+    lines: (value: string): Line[] => [
+      ["loadmodule", `${module}.so`, ...value.trim().split(/\s+/)],
+    ],
+  })),
   ...PREFIXES.flatMap((prefix) =>
     Object.entries(PREFIXED).map(([suffix, rest]) => ({ name: prefix + suffix, prefix, ...rest })),
   ),
@@ -111,8 +123,7 @@ function read(environment: Environment, name: string): string | undefined {
   const spelling = spellingOf(environment, name);
   if (spelling === undefined) return undefined;
   if (spelling === name) return environment[name];
-  // The images read the file with a shell, which drops all line breaks at its end.
-  return readSecret(spelling, environment[spelling]!).replace(/[\r\n]+$/, "");
+  return readSecret(spelling, environment[spelling]!);
 }
 
 function assignmentsOf(
@@ -121,7 +132,7 @@ function assignmentsOf(
 ): Assignment[] {
   const { name, prefix, directive, when, lines } = variable;
   const value = read(environment, name);
-  if (value === undefined || when?.test(value) === false) return [];
+  if (value === undefined || value === "" || when?.test(value) === false) return [];
   const place = `environment variable ${spellingOf(environment, name)}`;
   try {
     const all = lines?.(value, (suffix) => read(environment, prefix + suffix));
@@ -140,41 +151,79 @@ function warningsOf(environment: Environment, decided: ReadonlySet<string>): str
     if (spelling === undefined || decided.has(directive ?? "")) return [];
     if (spelling === name && when?.test(environment[name]!) === false) return [];
     const own = directive === undefined ? "give dkv its settings" : `set ${toVariable(directive)}`;
-    return `environment variable ${spelling} has no effect: set DKV_IMAGE_VARIABLES=apply, or ${own}. If it is meant for another program, set DKV_IMAGE_VARIABLES=ignore`;
+    return `environment variable ${spelling} has no effect: set DKV_IMAGE_VARIABLES=apply, or ${own}. ${FOR_ANOTHER_PROGRAM}`;
   });
 }
 
-/** The image itself sets DKV_DIR, for example, so a `--dir` among the flags of a variable would be lost without a word. */
-function warningsOfOverruled(all: readonly Assignment[], own: readonly Assignment[]): string[] {
-  return all.flatMap((assignment) => {
+/** Throws StartupError if a variable would be lost without a word. */
+function refuseOverruled(all: Iterable<Assignment>, own: readonly Assignment[]): void {
+  const textOf = ({ name, args }: Assignment) => args.slice(lookUp(name) ? 0 : 1).join(" ");
+  for (const assignment of all) {
     const winner = own.findLast((each) => subjectOf(each) === subjectOf(assignment));
-    if (winner === undefined || winner.args.join(" ") === assignment.args.join(" ")) return [];
-    return `${assignment.place} has no effect on ${winner.name}, since ${winner.place} gives another value: change or remove one of them`;
+    if (winner === undefined || textOf(winner) === textOf(assignment)) continue;
+    throw new StartupError(
+      `${assignment.place} and ${winner.place} give different values for ${lookUp(winner.name)?.name ?? "one setting"}: remove one of them. ${FOR_ANOTHER_PROGRAM}`,
+    );
+  }
+}
+
+/** Returns a text for each variable that asks for replicas which this server would not have. */
+function replicaProblems(environment: Environment, decided: ReadonlySet<string>): string[] {
+  if (decided.has("replicaof") || decided.has("cluster-enabled")) return [];
+  const asksForReplicas = (name: string) =>
+    name.endsWith("_NODES")
+      ? (environment[name] ?? "") !== ""
+      : /^(slave|replica)$/.test(environment[name] ?? "");
+  return PREFIXES.flatMap((prefix) => [`${prefix}REPLICATION_MODE`, `${prefix}NODES`])
+    .filter(asksForReplicas)
+    .map((name) => `environment variable ${name} ${NO_REPLICAS}. ${FOR_ANOTHER_PROGRAM}`);
+}
+
+function unsetOf(environment: Environment): UnsetVariable[] {
+  return VARIABLES.flatMap(({ name, directive }) => {
+    const variable =
+      spellingOf(environment, name) ?? [name, name + FILE_SUFFIX].find((it) => it in environment);
+    if (variable === undefined || directive === undefined) return [];
+    return (read(environment, name) ?? "") === "" ? [{ variable, directive }] : [];
   });
 }
 
-/** Returns the assignments that apply beside dkv's `own`. Throws StartupError only in the mode `apply`. */
+interface ImageSource {
+  /** They apply before dkv's own. */
+  readonly assignments: readonly Assignment[];
+  readonly unset: readonly UnsetVariable[];
+  readonly warnings: readonly string[];
+  readonly volumes: readonly string[];
+}
+
+/** Throws StartupError only in the mode `apply`. */
 export function readImageVariables(
   environment: Environment,
   mode: DirectiveValues["image-variables"],
   own: readonly Assignment[],
-): { assignments: Assignment[]; warnings: string[] } {
-  if (mode === "ignore") return { assignments: [], warnings: [] };
+): ImageSource {
+  const volumes = environment["DKV_VOLUMES"]?.match(/[^:]+/g) ?? [];
+  const defaults = volumes.slice(0, 1).map(
+    (volume): Assignment => ({
+      name: "dir",
+      args: [volume],
+      place: "the image",
+      source: "image",
+    }),
+  );
+  const unchanged = { assignments: defaults, unset: [], warnings: [], volumes };
+  if (mode === "ignore") return unchanged;
   const decided = new Set(own.map(subjectOf));
-  const replicas = PREFIXES.map((prefix) => `${prefix}REPLICATION_MODE`)
-    .filter((name) => /^(slave|replica)$/.test(environment[name] ?? ""))
-    .filter(() => !decided.has("replicaof") && !decided.has("cluster-enabled"))
-    .map((name) => `environment variable ${name} ${NO_REPLICAS}`);
+  const replicas = replicaProblems(environment, decided);
   if (mode === "warn")
-    return { assignments: [], warnings: [...warningsOf(environment, decided), ...replicas] };
+    return { ...unchanged, warnings: [...warningsOf(environment, decided), ...replicas] };
   if (replicas.length > 0) throw new StartupError(replicas[0]);
   const all = VARIABLES.flatMap((variable) => assignmentsOf(environment, variable));
   const last = new Map(all.map((assignment) => [subjectOf(assignment), assignment]));
+  refuseOverruled(last.values(), own);
   // A command can be disabled only once, though two variables name it.
   const isRepeated = (assignment: Assignment) =>
     assignment.name === RENAME_COMMAND && last.get(subjectOf(assignment)) !== assignment;
-  return {
-    assignments: all.filter((each) => !decided.has(subjectOf(each)) && !isRepeated(each)),
-    warnings: warningsOfOverruled([...last.values()], own),
-  };
+  const applied = all.filter((each) => !decided.has(subjectOf(each)) && !isRepeated(each));
+  return { ...unchanged, assignments: [...defaults, ...applied], unset: unsetOf(environment) };
 }

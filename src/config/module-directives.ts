@@ -293,11 +293,6 @@ export function optionTextOf(name: string, text: string): string {
   return text === "no" ? "false" : text;
 }
 
-/** Files may have any directive with such a prefix, also one of a later release. */
-export function isOfModule(name: string): boolean {
-  return /^(bf|cf|search|ts)-/.test(name);
-}
-
 /**
  * Returns the directives that the arguments of a `loadmodule` line stand for; undefined unless it loads a module that comes with
  * Redis 8. Those only add commands, so a client that needs a missing one gets an error. Any other module might check passwords or

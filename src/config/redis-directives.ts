@@ -23,7 +23,6 @@ crash-log-enabled yes
 crash-memcheck-enabled yes
 disable-thp yes
 dynamic-hz yes
-hide-user-data-from-log no
 io-threads-do-reads no
 jemalloc-bg-thread yes
 lazyfree-lazy-eviction no
@@ -179,7 +178,7 @@ server-cpulist server_cpulist
 `;
 
 /** The first word of the lines of a sentinel.conf, and the flag that starts Redis as a sentinel. */
-export const SENTINEL = "sentinel";
+const SENTINEL = "sentinel";
 const NO_SENTINELS =
   "each node of a plain cluster answers as a sentinel, so start no separate ones. Give the nodes `sentinel-port`, `sentinel-master-name` and `sentinel-password`: see docs/sentinel.md";
 const NO_CHECKER =

@@ -142,6 +142,7 @@ export const SCOPES: Readonly<Record<DirectiveName, Scope>> = {
   dir: PROCESS,
   aclfile: PROCESS,
   loglevel: PROCESS,
+  "hide-user-data-from-log": PROCESS,
   logfile: PROCESS,
   "bgsave-rdb": PROCESS,
 

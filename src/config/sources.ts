@@ -1,26 +1,26 @@
 /**
- * Where settings come from: a file in redis.conf's syntax, the environment and the command line. Each source gives
+ * Where settings come from: a file in redis.conf's syntax, the environment (variables.ts) and the command line. Each source gives
  * assignments in the order in which they apply; a later one wins, and file < environment < command line.
  *
  *     dkv [file | -] [--name value …] [--name=value] ["--name value …"] …        "-" reads the file from standard input
- *     DKV_<NAME>=value      dashes become underscores: DKV_MAXCLIENTS, DKV_MIN_FREE_DISK
- *     DKV_<NAME>_FILE=path  for secrets: the value is the file's content
+ *
+ * Any word may be a misplaced password. So an error repeats only the names that dkv knows, and says where the mistake is.
  */
 import * as fs from "node:fs";
 import * as path from "node:path";
-import { linesOf, readTextFile, readValueFile } from "../base/disk/text-file.ts";
+import { linesOf, readTextFile } from "../base/disk/text-file.ts";
 import { StartupError } from "../base/errors.ts";
+import { INCLUDE, lookUp, nearestName, RENAME_COMMAND, USER } from "./catalogue.ts";
+import { isIgnoredName } from "./ignored-directives.ts";
 import {
-  ALL_NAMES,
-  INCLUDE,
-  lookUp,
-  namesSecret,
-  nearestName,
-  RENAME_COMMAND,
-  USER,
-} from "./catalogue.ts";
+  assignsSecret,
+  hasLogin,
+  isPlainName,
+  looksLikePath,
+  namesSecretAmong,
+} from "./mistakes/misplaced-secrets.ts";
 import { quoteArgument, splitArguments } from "./quoting.ts";
-import { REPLACED_PROGRAMS, SENTINEL, UNSUPPORTED } from "./redis-directives.ts";
+import { REPLACED_PROGRAMS, UNSUPPORTED } from "./redis-directives.ts";
 
 export interface Assignment {
   readonly name: string;
@@ -32,6 +32,8 @@ export interface Assignment {
    * `image`: a variable of another image (image-variables.ts).
    */
   readonly source: "file" | "include" | "environment" | "flags" | "image";
+  /** Whether it is a line of a file, whatever has named that file. */
+  readonly isInFile?: boolean;
 }
 
 export const STDIN = "-";
@@ -45,33 +47,67 @@ export function configurationError(place: string, line: string, reason: string):
   );
 }
 
-/** The `user:password@` of a URL, with or without its scheme. */
-const URL_KEYS = /^(\w+:\/\/)?[^:/]*:.*@/;
+const HIDDEN = "***";
 /** The query of a URL, which may be a signature. */
 const URL_QUERY = /^(\w+:\/\/[^?]*\?).+/;
 
-/** The line of an assignment as messages may show it: without a secret, however its name was mistyped. */
-export function displayLine(assignment: Assignment): string {
+function isKnownName(name: string): boolean {
+  const lower = name.toLowerCase();
+  if (lookUp(lower) !== undefined || isIgnoredName(lower) || UNSUPPORTED.has(lower)) return true;
+  return [INCLUDE, RENAME_COMMAND, USER].includes(lower);
+}
+
+/** Returns the line of an assignment for an error. The first word of a file's line may be a password; a flag is meant as a name. */
+export function displayLine({ name, args, source, isInFile }: Assignment): string {
+  const isShown = isKnownName(name) || (source === "flags" && !isInFile && isPlainName(name));
+  return [isShown ? name : HIDDEN, ...args.map(() => HIDDEN)].join(" ");
+}
+
+/** Returns the line of an assignment for a plan: with its values, if they are valid and no secrets. */
+export function plannedLine(assignment: Assignment): string {
   const { name, args } = assignment;
-  const meant = lookUp(name)?.name ?? nearestName(name) ?? "";
-  const isSecret = namesSecret(name) || assignment.source === "image";
-  const hasSecretRest =
-    meant === RENAME_COMMAND || meant === USER || name.toLowerCase() === SENTINEL;
+  if (misplacedSecretOf(assignment) !== undefined) return displayLine(assignment);
+  const entry = lookUp(name);
+  const isValid = entry?.isSecret === false && "value" in entry.kind.parse(args, undefined);
+  const shownCount = isValid || name === INCLUDE ? args.length : Number(entry === undefined);
   const shown = args.map((argument, index) =>
-    isSecret || (hasSecretRest && index > 0)
-      ? "***"
-      : quoteArgument(argument.replace(URL_KEYS, "$1***@").replace(URL_QUERY, "$1***")),
+    index < shownCount ? quoteArgument(argument.replace(URL_QUERY, `$1${HIDDEN}`)) : HIDDEN,
   );
-  return [name, ...shown].join(" ");
+  return isKnownName(name) ? [name, ...shown].join(" ") : displayLine(assignment);
+}
+
+/** Returns the error for values that have a secret which belongs elsewhere; undefined if they have none. */
+function misplacedSecretOf({ name, args }: Assignment): string | undefined {
+  const entry = lookUp(name);
+  const others = entry?.isSecret === true ? args.slice(1) : args;
+  if (namesSecretAmong(others) || others.some(assignsSecret))
+    return "A secret stands among these values. Give it its own directive: a line such as `requirepass …`, or a flag such as --requirepass";
+  // Secrets, names and the rules of users may have any characters.
+  const isAnyText = entry?.isSecret || entry?.kind.label === "name" || name.toLowerCase() === USER;
+  if (isAnyText || !args.some(hasLogin)) return undefined;
+  return "An address must not hold a login. Give that separately, such as by zookeeper-auth, masterauth or backup-s3-credentials-file";
+}
+
+/** A list would take the secret as one of its values, and the server would start without it. Throws StartupError. */
+export function refuseMisplacedSecret(assignment: Assignment): void {
+  if (!isKnownName(assignment.name) || UNSUPPORTED.has(assignment.name.toLowerCase())) return;
+  const problem = misplacedSecretOf(assignment);
+  if (problem !== undefined)
+    throw configurationError(assignment.place, displayLine(assignment), problem);
+}
+
+export function reasonOf(cause: unknown): string {
+  const { code, message } = cause as NodeJS.ErrnoException;
+  return code === "ENOENT" ? "No such file or directory" : message;
 }
 
 function readText(file: string): string {
   try {
     return readTextFile(file === STDIN ? STDIN_DESCRIPTOR : file);
   } catch (cause) {
-    const isMissing = (cause as NodeJS.ErrnoException).code === "ENOENT";
-    const reason = isMissing ? "No such file or directory" : (cause as Error).message;
-    throw new StartupError(`Fatal error, can't open config file '${file}': ${reason}`, { cause });
+    throw new StartupError(`Fatal error, can't open config file '${file}': ${reasonOf(cause)}`, {
+      cause,
+    });
   }
 }
 
@@ -105,11 +141,17 @@ function expand(
   if (name.toLowerCase() !== INCLUDE) return [assignment];
   const fail = (reason: string) => configurationError(place, displayLine(assignment), reason);
   if (args.length === 0) throw fail("wrong number of arguments");
+  refuseMisplacedSecret(assignment);
   const source = assignment.source === "flags" ? "flags" : "include";
   const from = stack.at(-1);
   const base = from === undefined || from === STDIN ? process.cwd() : path.dirname(from);
   return args
-    .flatMap((pattern) => includedFiles(locate(pattern), base))
+    .flatMap((pattern) => {
+      const files = includedFiles(locate(pattern), base);
+      if (!files.every(fs.existsSync) && !looksLikePath(pattern))
+        throw fail("can't open config file: No such file or directory");
+      return files;
+    })
     .flatMap((file) => {
       if (stack.includes(file)) throw fail("a file includes itself");
       if (stack.length === INCLUDE_DEPTH_MAX) throw fail("includes are nested too deeply");
@@ -128,97 +170,16 @@ function readLines(
     if (line === "" || line.startsWith("#")) return [];
     const place = `${file === STDIN ? "standard input" : file}:${index + 1}`;
     const words = splitArguments(line);
-    if (words === undefined) {
-      const name = line.split(/\s/, 1)[0]!;
-      throw configurationError(place, `${name} …`, "Unbalanced quotes in configuration line");
-    }
-    return expand({ name: words[0]!, args: words.slice(1), place, source }, stack, locate);
+    const [name = "", ...args] = words ?? line.split(/\s/, 1);
+    const assignment = { name, args, place, source, isInFile: true };
+    if (words !== undefined) return expand(assignment, stack, locate);
+    const shown = `${displayLine(assignment)} …`;
+    throw configurationError(place, shown, "Unbalanced quotes in configuration line");
   });
 }
 
 export function readFileSource(file: string, locate: Locate = String): Assignment[] {
   return readLines(file, [file], "file", locate);
-}
-
-const VARIABLE_PREFIX = "DKV_";
-const FILE_SUFFIX = "_FILE";
-/** Used by tools, by the tests and by assertions, not settings. */
-const OTHER_VARIABLES = /^DKV_(COMMAND|CLI_.*|INVARIANTS|TEST_.*|FUZZ_.*|MODEL_.*|BENCH_.*)$/;
-/** Kubernetes sets such variables in every pod beside a Service whose name is dkv or begins with `dkv-`. */
-const SERVICE_LINK = /^DKV_(\w+_)?(SERVICE_(HOST|PORT(_\w+)?)|PORT_\d+_(TCP|UDP|SCTP)(_\w+)?)$/;
-const SERVICE_PORT = /^DKV_(\w+_)?PORT$/;
-const SERVICE_ADDRESS = /^(tcp|udp|sctp):\/\//;
-
-export const toVariable = (name: string) =>
-  VARIABLE_PREFIX + name.replaceAll("-", "_").toUpperCase();
-
-interface EnvironmentSource {
-  readonly assignments: readonly Assignment[];
-  readonly warnings: readonly string[];
-}
-
-export function readSecret(variable: string, file: string): string {
-  try {
-    return readValueFile(file);
-  } catch (cause) {
-    throw new StartupError(`${variable}: cannot read ${file}: ${(cause as Error).message}`, {
-      cause,
-    });
-  }
-}
-
-/** Variables with the prefix that are meant for something else. */
-function isForeign(variable: string, value: string): boolean {
-  if (OTHER_VARIABLES.test(variable) || SERVICE_LINK.test(variable)) return true;
-  return SERVICE_PORT.test(variable) && SERVICE_ADDRESS.test(value);
-}
-
-const VARIABLES = new Map([...ALL_NAMES, RENAME_COMMAND].map((name) => [toVariable(name), name]));
-
-/** The assignment that a variable makes; undefined if its name is no directive's. */
-function assignmentOf(variable: string, value: string): Assignment | undefined {
-  const place = `environment variable ${variable}`;
-  const direct = VARIABLES.get(variable);
-  if (direct !== undefined) {
-    const isList = direct === RENAME_COMMAND || lookUp(direct)?.kind.isList === true;
-    const args = isList ? splitArguments(value) : [value];
-    if (args === undefined) throw configurationError(place, direct, "Unbalanced quotes");
-    return { name: direct, args, place, source: "environment" };
-  }
-  if (!variable.endsWith(FILE_SUFFIX)) return undefined;
-  const name = VARIABLES.get(variable.slice(0, -FILE_SUFFIX.length));
-  if (name === undefined || lookUp(name)?.isSecret !== true) return undefined;
-  return { name, args: [readSecret(variable, value)], place, source: "environment" };
-}
-
-export function readEnvironment(
-  environment: Readonly<Record<string, string | undefined>>,
-): EnvironmentSource {
-  const assignments: Assignment[] = [];
-  const warnings: string[] = [];
-  for (const variable of Object.keys(environment).sort()) {
-    const value = environment[variable];
-    if (!variable.startsWith(VARIABLE_PREFIX) || value === undefined || value === "") continue;
-    if (isForeign(variable, value)) {
-      // It may have taken the place of a setting that the container's image or manifest has.
-      if (VARIABLES.has(variable))
-        warnings.push(
-          `environment variable ${variable} describes a Service of Kubernetes and was ignored; enableServiceLinks: false keeps such variables out of the pod`,
-        );
-      continue;
-    }
-    const assignment = assignmentOf(variable, value);
-    if (assignment === undefined) {
-      warnings.push(`environment variable ${variable} is no directive and was ignored`);
-      continue;
-    }
-    const rival = assignments.find((other) => other.name === assignment.name);
-    if (rival !== undefined) {
-      throw new StartupError(`${assignment.place} and ${rival.place} set the same directive`);
-    }
-    assignments.push(assignment);
-  }
-  return { assignments, warnings };
 }
 
 export interface FlagSource {
@@ -234,7 +195,8 @@ function readFlag(argument: string): { name: string; args: string[] } {
   if (WORDS_AFTER_NAME.test(argument)) {
     const words = splitArguments(argument.slice(2));
     if (words === undefined) {
-      const shown = `${argument.split(/\s/, 1)[0]} …`;
+      const name = argument.slice(2).split(/\s/, 1)[0]!;
+      const shown = `--${isKnownName(name) ? name : HIDDEN} …`;
       throw configurationError("command line", shown, "Unbalanced quotes");
     }
     return { name: words[0]!, args: words.slice(1) };
@@ -254,30 +216,39 @@ function isSecretValue(argument: string, previous: Assignment | undefined): bool
   return lookUp(name) === undefined && ![INCLUDE, RENAME_COMMAND, USER].includes(name);
 }
 
-/** A URI may have a password, and so may an option with one dash, as in `-asecret`. */
-function withoutSecret(argument: string): string {
+/** An option with one dash may have a password, as in `-asecret`. */
+function shownStray(argument: string, position: number): string {
   const name = argument.slice(1);
-  if (["help", "version"].includes(name) || lookUp(name) !== undefined) return argument;
-  return argument.replace(/^(-.).+/s, "$1…").replace(/:\/\/.*@/s, "://…@");
+  const isKnown = ["help", "version"].includes(name) || name.length === 1 || isKnownName(name);
+  return argument.startsWith("-") && isKnown ? `'${argument}'` : `argument ${position}`;
+}
+
+/** Returns the configuration file that the first argument names; undefined for a flag. Throws StartupError. */
+function fileOfArgument(first: string | undefined): string | undefined {
+  if (first === undefined || first === STDIN) return first;
+  if (first.startsWith("-")) return undefined;
+  const replacement = REPLACED_PROGRAMS.get(path.basename(first).replace(/^valkey-/, "redis-"));
+  if (replacement !== undefined) throw new StartupError(`there is no ${first}: ${replacement}`);
+  if (/^\w+:\/\//.test(first))
+    throw new StartupError("a URI is not a config file: to connect, use `dkv cli --uri`");
+  if (looksLikePath(first)) return path.resolve(first);
+  throw new StartupError(
+    "the first argument is neither a command nor a config file that exists. Flags begin with --; try --help",
+  );
 }
 
 /** Command line: `[file | -] --name value value … --name=value "--name value"`. */
 export function readFlags(argv: readonly string[]): FlagSource {
-  const [first] = argv;
-  const replacement = REPLACED_PROGRAMS.get(
-    path.basename(first ?? "").replace(/^valkey-/, "redis-"),
-  );
-  if (replacement !== undefined) throw new StartupError(`there is no ${first}: ${replacement}`);
-  if (/^\w+:\/\//.test(first ?? ""))
-    throw new StartupError("a URI is not a config file: to connect, use `dkv cli --uri`");
-  const hasFile = first !== undefined && (first === STDIN || !first.startsWith("-"));
-  const file = !hasFile || first === STDIN ? first : path.resolve(first);
+  const file = fileOfArgument(argv[0]);
   const assignments: Assignment[] = [];
   let args: string[] = [];
-  for (const argument of hasFile ? argv.slice(1) : argv) {
+  for (const [index, argument] of argv.entries()) {
+    if (file !== undefined && index === 0) continue;
     if (!argument.startsWith("--") || isSecretValue(argument, assignments.at(-1))) {
       if (assignments.length === 0) {
-        throw new StartupError(`'${withoutSecret(argument)}' is not expected here; try --help`);
+        throw new StartupError(
+          `${shownStray(argument, index + 1)} is not expected here; try --help`,
+        );
       }
       args.push(argument);
       continue;
@@ -287,7 +258,7 @@ export function readFlags(argv: readonly string[]): FlagSource {
     assignments.push({ ...flag, place: "command line", source: "flags" });
   }
   return {
-    file: hasFile ? file : undefined,
+    file,
     assignments: assignments.flatMap((assignment) => expand(assignment, [])),
   };
 }
@@ -296,6 +267,9 @@ export function readFlags(argv: readonly string[]): FlagSource {
 export function refusal(name: string): string {
   const unsupported = UNSUPPORTED.get(name.toLowerCase());
   if (unsupported !== undefined) return `not supported by dkv: ${unsupported}`;
+  // Other formats have `name=value` or `name: value`.
+  const [before = ""] = name.split(/[=:]/, 1);
+  if (isKnownName(before)) return `Bad directive: put a space between '${before}' and its value`;
   const nearest = nearestName(name);
   const hint = nearest === undefined ? "" : `. Did you mean '${nearest}'?`;
   return `Bad directive or wrong number of arguments${hint}`;

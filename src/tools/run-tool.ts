@@ -5,10 +5,9 @@ import { benchCommand } from "./bench/bench-command.ts";
 import { cliCommand, runCli } from "./cli/cli-command.ts";
 import { clusterCommand } from "./cluster/cluster-command.ts";
 import type { RecoveryEnvironment } from "./cluster/recover-command.ts";
-import type { ToolEnvironment } from "./environment.ts";
 import { importCommand } from "./import/import-command.ts";
 import type { SetupEnvironment } from "./setup/setup-commands.ts";
-import { commanderOutput } from "./terminal/commander-output.ts";
+import { guardProgram } from "./terminal/commander-output.ts";
 import { EXIT_NOT_DONE, EXIT_OK, ToolError } from "./tool-error.ts";
 import { verifyCommand } from "./verify/verify-command.ts";
 
@@ -30,7 +29,8 @@ export async function runTool(
   program.addCommand(benchCommand(environment, keep));
   program.addCommand(importCommand(environment, keep));
   program.addCommand(verifyCommand(environment, keep));
-  configure(program, environment);
+  guardProgram(program, environment);
+  adviseHelp(program);
   try {
     await program.parseAsync([...argv], { from: "user" });
     return status;
@@ -40,9 +40,9 @@ export async function runTool(
     stderr.write(`dkv: ${error.message}\n${error.hint === "" ? "" : `${error.hint}\n`}`);
     return error.exitCode;
   }
-  function configure(each: Command, of: ToolEnvironment): void {
-    each.exitOverride().configureOutput(commanderOutput(of, each));
-    each.showHelpAfterError(`Try --help.`);
-    for (const inner of each.commands) configure(inner, of);
-  }
+}
+
+function adviseHelp(command: Command): void {
+  command.showHelpAfterError("Try --help.");
+  for (const inner of command.commands) adviseHelp(inner);
 }

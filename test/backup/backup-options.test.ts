@@ -68,13 +68,10 @@ describe("the directives", () => {
     ["backup-to s3:/bucket", "write s3://bucket/prefix"],
     ["backup-to ~/backup", "give the whole path"],
     ["backup-to off", "for no backup"],
-    ["backup-to s3://id:se/cret@bucket", "'backup-to s3://***@bucket'"],
-    ["backup-s3-endpoint id:secret@host", "'backup-s3-endpoint ***@host'"],
-    ["backup-to id:secret@host", "'backup-to ***@host'"],
-    [
-      "backup-s3-endpoint https://host/?X-Amz-Signature=1",
-      "'backup-s3-endpoint https://host/?***'",
-    ],
+    ["backup-to s3://id:se/cret@bucket", "must not hold a login"],
+    ["backup-s3-endpoint id:secret@host", "must not hold a login"],
+    ["backup-to id:secret@host", "must not hold a login"],
+    ["backup-s3-endpoint https://host/?X-Amz-Signature=1", "'backup-s3-endpoint ***'"],
     ["backup-s3-secret-key made-up", "'backup-s3-secret-key ***'"],
     ["backup-key made-up", "'backup-key ***'"],
   ])("%s is refused", (line, message) => {
@@ -92,15 +89,6 @@ describe("backupPlace", () => {
     expect(() => placeOf("--dir /a/data --backup-to /a/data")).toThrow("is inside the data");
     expect(() => placeOf("--dir /a/data --backup-to /")).toThrow("contains the data");
     expect(placeOf("--dir /a/data --backup-to /a/data2").objects.kind).toBe("directory");
-  });
-
-  test("refuses to run unencrypted beside a variable that was meant as the key", () => {
-    const line = "--backup-to /b";
-    for (const name of ["DKV_BACKUP_KEY", "DKV_BACKUP_KEYFILE", "DKV_BACKUP_PASSWORD"]) {
-      expect(() => placeOf(line, { [name]: "made-up" })).toThrow(`${name} is no directive`);
-      expect(placeOf(`${line} --backup-key-file /k`, { [name]: "made-up" }).keyFile).toBe("/k");
-    }
-    expect(placeOf(line, { DKV_BACKUP_KEY_FILE: "/overridden" }).keyFile).toBeUndefined();
   });
 
   test("takes directives before AWS's variables, and those before Amazon's defaults", () => {
@@ -155,7 +143,7 @@ describe("backupPlace", () => {
 test("a tool's options and the server's variables name the same place as the directives", () => {
   const file = path.join(directory, "credentials");
   fs.writeFileSync(file, "id:secret\n");
-  const line = `--key-file k --s3-endpoint http://127.0.0.1:1 --s3-credentials-file ${file}`;
+  const line = `--key-file k.key --s3-endpoint http://127.0.0.1:1 --s3-credentials-file ${file}`;
   const flags = addRepositoryOptions(new Command()).parse(line.split(" "), { from: "user" }).opts();
   const place = repositoryPlace("s3://bucket/a/", flags, { DKV_BACKUP_S3_REGION: "r" });
   const directives = `--to s3://bucket/a --s3-region r ${line}`.replaceAll("--", "--backup-");

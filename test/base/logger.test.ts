@@ -5,6 +5,7 @@ import * as os from "node:os";
 import * as path from "node:path";
 import { StartupError } from "../../src/base/errors.ts";
 import { createLogger, type LogLevel } from "../../src/base/logger.ts";
+import { shownKey } from "../../src/rdb/obstacles.ts";
 
 let directory: string;
 let files = 0;
@@ -24,6 +25,21 @@ function open(level: LogLevel) {
       .map((line): Record<string, unknown> => JSON.parse(line));
   return { file, logger, lines };
 }
+
+test("Logger leaves out keys while hidesKeys says so", () => {
+  const file = path.join(directory, "hidden.log");
+  let isHidden = true;
+  const logger = createLogger({ level: "notice", file, hidesKeys: () => isHidden });
+  const text = `key ${shownKey(Buffer.from('ada"\\\n'))} is empty`;
+  const log = () => logger.warn({ key: 'ada"\\', port: 1, error: new Error(text) }, text);
+  log();
+  isHidden = false;
+  log();
+  const [hidden, shown] = fs.readFileSync(file, "utf8").split("\n");
+  expect(hidden).not.toContain("ada");
+  expect(JSON.parse(hidden!)).toMatchObject({ port: 1, msg: "key (redacted) is empty" });
+  expect(JSON.parse(shown!)).toMatchObject({ key: 'ada"\\', msg: text });
+});
 
 test("Logger writes one JSON object per event with level, time, component and fields", () => {
   const { logger, lines } = open("notice");

@@ -1,4 +1,4 @@
-# Written for the images of Redis and Bitnami. Only the images are exchanged, and the second service has DKV_IMAGE_VARIABLES.
+# Written for the images of Redis and Bitnami. Only the images are exchanged.
 
 x-health: &health { interval: 2s, timeout: 10s, retries: 30 }
 
@@ -14,7 +14,6 @@ services:
   bitnami:
     image: dkv:local
     environment:
-      DKV_IMAGE_VARIABLES: apply
       REDIS_PASSWORD: made-up-password
       REDIS_DISABLE_COMMANDS: FLUSHDB,FLUSHALL
       REDIS_EXTRA_FLAGS: --maxclients 77

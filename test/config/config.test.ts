@@ -102,8 +102,8 @@ describe("Config.load", () => {
   });
 
   test.each([
-    ["-asecret", "'-a…' is not expected here; try --help"],
-    ["-requirepass=secret", "'-r…' is not expected here; try --help"],
+    ["-asecret", "argument 1 is not expected here; try --help"],
+    ["-requirepass=secret", "argument 1 is not expected here; try --help"],
     ["-port", "'-port' is not expected here; try --help"],
     ["-help", "'-help' is not expected here; try --help"],
     ["-version", "'-version' is not expected here; try --help"],
@@ -115,7 +115,7 @@ describe("Config.load", () => {
 
   test("refuses a URI after the file without printing its login", () => {
     expect(startupMessage([writeFile(""), "redis://user:secret@host"])).toBe(
-      "'redis://…@host' is not expected here; try --help",
+      "argument 2 is not expected here; try --help",
     );
   });
 
@@ -160,7 +160,6 @@ describe("Config.load", () => {
       DKV_TIMEOUT: "",
       DKV_BIND: '127.0.0.1 "::1"',
       DKV_ENGINE_BLOOM_BITS: "12",
-      DKV_TIMOUT: "5",
     });
     expect(config.get("requirepass")).toBe("s3 cret");
     expect(config.get("port")).toBe(6379);
@@ -169,12 +168,11 @@ describe("Config.load", () => {
     expect(config.get("engine-bloom-bits")).toBe(12);
     expect(config.warnings).toEqual([
       expect.stringMatching(/^environment variable DKV_PORT describes a Service of Kubernetes/),
-      "environment variable DKV_TIMOUT is no directive and was ignored",
     ]);
     expect(startupMessage([], { DKV_REQUIREPASS_FILE: secret, DKV_REQUIREPASS: "x" })).toContain(
       "set the same directive",
     );
-    expect(startupMessage([], { DKV_REQUIREPASS_FILE: "/nowhere" })).toContain("/nowhere");
+    expect(startupMessage([], { DKV_REQUIREPASS_FILE: "/etc/nowhere" })).toContain("/etc/nowhere");
   });
 
   test("ignores what Kubernetes sets for Services whose names begin with dkv-", () => {
@@ -291,8 +289,9 @@ describe("a fatal configuration error", () => {
   for (const [line, reason] of cases) {
     test(`says why and where: ${line}`, () => {
       const file = writeFile(`timeout 0\n${line}\n`);
+      const shown = line.replace(/ \S+/g, " ***").replace(/^(prot|z+) /, "*** ");
       expect(startupMessage([file])).toBe(
-        `FATAL CONFIG FILE ERROR (dkv)\nReading the configuration, at ${file}:2\n>>> '${line}'\n${reason}`,
+        `FATAL CONFIG FILE ERROR (dkv)\nReading the configuration, at ${file}:2\n>>> '${shown}'\n${reason}`,
       );
     });
   }

@@ -39,6 +39,8 @@ const CASES: [Variables, Variables][] = [
   ],
   [{ REDIS_ARGS: "--requirepass --hush=1 --timeout 7" }, { requirepass: "--hush=1", timeout: "7" }],
   [{ VALKEY_EXTRA_FLAGS: "--maxclients 9" }, { maxclients: "9" }],
+  [{ REDIS_RDB_POLICY: "900#1 60#5" }, { save: "900 1 60 5" }],
+  [{ REDISTIMESERIES_ARGS: "RETENTION_POLICY 20" }, { "ts-retention-policy": "20" }],
 ];
 
 describe.each(CASES)("%j", (variables, expected) => {
@@ -62,42 +64,50 @@ describe.each(CASES)("%j", (variables, expected) => {
   });
 });
 
-test("the file, the environment and the flags of dkv win, and need no warning by default", () => {
+test("a variable that contradicts the file, the environment or the flags ends the start", () => {
   const variables = { REDIS_PASSWORD: "hush", REDIS_EXTRA_FLAGS: "--port 1 --timeout 7" };
   const file = fileWith("own.conf", "requirepass own");
-  const configs = [
-    apply(variables, file),
-    apply({ ...variables, DKV_REQUIREPASS: "own" }),
-    apply(variables, "--requirepass", "own"),
+  const starts = [
+    () => apply(variables, file),
+    () => apply({ ...variables, DKV_REQUIREPASS: "own" }),
+    () => apply(variables, "--requirepass", "own"),
   ];
-  for (const config of configs)
-    expect([config.get("requirepass"), config.get("timeout")]).toEqual(["own", 7]);
+  for (const start of starts) {
+    expect(start).toThrow(/REDIS_PASSWORD and .* give different values for requirepass/);
+    expect(start).not.toThrow("hush");
+  }
+  expect(apply(variables, "--requirepass", "hush").get("timeout")).toBe(7);
   expect(load({ REDIS_PASSWORD: "hush" }, file).warnings).toEqual([]);
 });
 
-test("a variable that loses against another value of dkv's own gets a warning", () => {
-  const variables = { REDIS_ARGS: "--dir /hush --timeout 7", DKV_DIR: "/data", DKV_TIMEOUT: "7" };
-  expect(apply(variables).warnings).toEqual([
-    "environment variable REDIS_ARGS has no effect on dir, since environment variable DKV_DIR gives another value: change or remove one of them",
-  ]);
+test("the first volume of the image is dir, unless any source names another", () => {
+  const image = { DKV_VOLUMES: "/first:/data" };
+  const configs = [
+    apply(image),
+    load(image, "--image-variables", "ignore"),
+    apply(image, fileWith("dir.conf", "dir /file")),
+    apply({ ...image, REDIS_ARGS: "--dir /flag" }),
+  ];
+  expect(configs.map((it) => it.get("dir"))).toEqual(["/first", "/first", "/file", "/flag"]);
 });
 
-test("each command of REDIS_DISABLE_COMMANDS is disabled once, unless dkv's own settings rename it", () => {
+test("each command of REDIS_DISABLE_COMMANDS is disabled once", () => {
   const variables = {
     REDIS_DISABLE_COMMANDS: "FLUSHDB, KEYS,CONFIG",
     VALKEY_DISABLE_COMMANDS: "keys",
   };
-  const { renamedCommands } = apply(variables, "--rename-command", "Config", "other");
+  const { renamedCommands } = apply(variables, "--rename-command", "Config", "");
+  expect(() => apply(variables, "--rename-command", "Config", "other")).toThrow("different values");
   expect(renamedCommands.map(({ from, to }) => `${from}>${to}`)).toEqual([
     "flushdb>",
     "keys>",
-    "Config>other",
+    "Config>",
   ]);
   expect(load(variables).warnings).toHaveLength(2);
 });
 
 test("values that ask for nothing have no effect and no warning", () => {
-  const variables = { REDIS_PASSWORD: "", REDIS_TLS_ENABLED: "no", ALLOW_EMPTY_PASSWORD: "no" };
+  const variables = { REDIS_ARGS: "", REDIS_TLS_ENABLED: "no", ALLOW_EMPTY_PASSWORD: "no" };
   expect(load(variables).warnings).toEqual([]);
   const config = apply(variables);
   expect([config.get("tls-port"), config.get("protected-mode")]).toEqual([0, true]);
@@ -111,6 +121,7 @@ test.each([
   ["REDIS_ARGS", "--requirepass --appendonly=yes"],
   ["REDIS_ARGS", "--requirepass --rename-command=hush"],
   ["REDIS_REPLICATION_MODE", "slave"],
+  ["REDIS_NODES", "a b c"],
 ])("%s=%s ends the start only with apply, and is named", (name, value) => {
   expect(() => apply({ [name]: value })).toThrow(name);
   expect(() => apply({ [name]: value })).not.toThrow("hush");

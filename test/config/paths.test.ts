@@ -29,29 +29,23 @@ afterEach(() => {
 const load = (flags: string) => Config.load({ argv: flags.split(" "), environment: {} });
 const usersOf = (config: Config) => [...loadUsers(config, () => undefined).keys()];
 
-test.each<[string, string[], string, string | undefined]>([
-  ["--dir data", ["data"], "data", undefined],
-  ["--dir data", ["data", "."], "data", "users.acl is not read"],
-  ["--dir data", ["."], ".", "move it to"],
-  ["--dir .", ["."], ".", undefined],
-  ["--port 1", ["data", "."], ".", undefined],
-])(
-  "with '%s' and an aclfile in %j, that in '%s' is read and written",
-  (flags, all, used, warning) => {
-    for (const folder of all) fs.writeFileSync(`${folder}/users.acl`, `user in-${folder}\n`);
-    const config = load(`--aclfile users.acl ${flags}`);
-    expect(usersOf(config)).toEqual([`in-${used}`]);
-    expect(config.warnings).toEqual(
-      warning === undefined ? [] : [expect.stringContaining(warning)],
-    );
-    expect(config.getString("aclfile")).toBe("users.acl");
-    saveUsers(config, new Map([["saved", "off"]]));
-    const isSaved = (folder: string) => fs.readFileSync(`${folder}/users.acl`).includes("saved");
-    expect(all.filter(isSaved)).toEqual([used]);
-  },
-);
+test.each([
+  ["--dir data", "data"],
+  ["--dir .", "."],
+  ["--port 1", "."],
+])("with '%s' the aclfile in '%s' is read and written", (flags, used) => {
+  const all = ["data", "."];
+  for (const folder of all) fs.writeFileSync(`${folder}/users.acl`, `user in-${folder}\n`);
+  const config = load(`--aclfile users.acl ${flags}`);
+  expect(usersOf(config)).toEqual([`in-${used}`]);
+  expect(config.getString("aclfile")).toBe("users.acl");
+  saveUsers(config, new Map([["saved", "off"]]));
+  const isSaved = (folder: string) => fs.readFileSync(`${folder}/users.acl`).includes("saved");
+  expect(all.filter(isSaved)).toEqual([used]);
+});
 
 test("a missing aclfile is reported with its path in dir", () => {
+  fs.writeFileSync("users.acl", "user elsewhere\n");
   expect(() => usersOf(load("--dir data --aclfile users.acl"))).toThrow(`${root}/data/users.acl`);
 });
 

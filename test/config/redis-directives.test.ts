@@ -67,8 +67,8 @@ test("each directive takes effect, or has a reason why it changes no result, or 
 
 test.each([...LACKING])("%s takes only the value that describes dkv", (name, { only, advice }) => {
   const other = only === "yes" ? "no" : "yes";
-  const config = load([`${name} ${other}`]);
-  expect(config.warnings).toEqual([expect.stringMatching(`^${name} is ignored .*${advice}`)]);
+  expect(() => load([`${name} ${other}`])).toThrow(advice);
+  const config = load(only === undefined ? [] : [`${name} "${only}"`]);
   expect(
     config.set([
       ["timeout", "5"],

@@ -46,10 +46,10 @@ test("CONFIG GET and CONFIG SET do not know rename-command, and CONFIG REWRITE k
 });
 
 test("a wrong rename-command ends the start without showing the new name", () => {
-  expect(() => load("rename-command KEYS\n")).toThrow("'rename-command KEYS'\nwrong number");
-  expect(() => load("rename-command A b C d\n")).toThrow("'rename-command A *** *** ***'\nwrong");
+  expect(() => load("rename-command KEYS\n")).toThrow("'rename-command ***'\nwrong number");
+  expect(() => load("rename-command A b C d\n")).toThrow("'rename-command *** *** *** ***'\nwrong");
   expect(() => load("", [], { DKV_RENAME_COMMAND: "A b C" })).toThrow("wrong number");
   expect(() => load("rename-comand A b\n")).toThrow(
-    "'rename-comand A ***'\nBad directive or wrong number of arguments. Did you mean 'rename-command'?",
+    "'*** *** ***'\nBad directive or wrong number of arguments. Did you mean 'rename-command'?",
   );
 });

@@ -73,37 +73,34 @@ test("search-default-scorer takes effect", () => {
   expect(config.get("search-default-scorer")).toBe("tfidf");
 });
 
-test("a default scorer that dkv lacks has no effect, and does not end the start", () => {
-  const config = load("--search-default-scorer", "HAMMING");
-  expect(config.get("search-default-scorer")).toBe("bm25std");
-  expect(config.warnings.join()).toContain("search-default-scorer");
-});
-
 test("the modules that come with Redis 8 and their harmless directives have no effect, and other modules end the start", () => {
-  const lines = ["loadmodule /lib/redisearch.so WORKERS 5", "search-workers 5", "cf-of-tomorrow 1"];
+  const lines = ["loadmodule /lib/redisearch.so WORKERS 5", "search-workers 5"];
   expect(load(writeFile(...lines), "--loadmodule", "rejson.so").warnings).toEqual([
-    "directives without effect in dkv: loadmodule, search-workers, cf-of-tomorrow",
+    "directives without effect in dkv: loadmodule, search-workers",
   ]);
   for (const other of ["/lib/ldap.so", "/lib/notrejson.so"])
     expect(() => load("--loadmodule", other, "rejson.so")).toThrow("modules cannot be loaded");
 });
 
 test.each([
-  ["locale-collate English", "not valid"],
-  ["ts-chunk-size-bytes 50", "not valid"],
-  ["ts-ignore-max-val-diff -1", "not valid"],
-  ["ts-duplicate-policy last sum", "not valid"],
-  ["ts-compaction-policy max:1m", "not valid"],
-  ["bf-error-rate 1", "not valid"],
-  ["bf-initial-size 1k", "not valid"],
-  ["search-default-dialect 5", "not valid"],
-  ["slowlog-entry-max-argc 0", "not valid"],
-  ["aof-load-corrupt-tail-max-size 4kb", "not valid"],
-  ["loadmodule /lib/redistimeseries.so RETENTION_POLICY", "ts-retention-policy is ignored"],
+  ["locale-collate English", "Invalid locale name"],
+  ["search-default-scorer HAMMING", "must be one of"],
+  ["ts-chunk-size-bytes 50", "'ts-chunk-size-bytes ***'"],
+  ["ts-ignore-max-val-diff -1", "'ts-ignore-max-val-diff ***'"],
+  ["ts-duplicate-policy last sum", "wrong number of arguments"],
+  ["ts-compaction-policy max:1m", "rules such as"],
+  ["ts-retension-policy 1", "Did you mean 'ts-retention-policy'?"],
+  ["bf-error-rate 1", "'bf-error-rate ***'"],
+  ["bf-initial-size 1k", "Invalid value"],
+  ["search-default-dialect 5", "must be between"],
+  ["slowlog-entry-max-argc 0", "must be between"],
+  ["aof-load-corrupt-tail-max-size 4kb", "parsed into an integer"],
+  ["tls-auth-clients false", "must be one of"],
+  ["loadmodule /lib/redistimeseries.so RETENTION_POLICY", "'ts-retention-policy'"],
   ["loadmodule /lib/redisearch.so ON_TIMEOUT RETURN", "never partial"],
   ["slave-read-only no", 'only "yes" is accepted'],
-])("%s gets a warning, and does not end the start", (line, advice) => {
-  expect(load(writeFile(line)).warnings[0]).toContain(advice);
+])("%s ends the start", (line, advice) => {
+  expect(() => load(writeFile(line))).toThrow(advice);
 });
 
 test("the arguments of a module count as its directives", () => {

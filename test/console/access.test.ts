@@ -68,7 +68,10 @@ describe("the page", () => {
     ["--bind * --http-bind ::*", "http-bind"],
     ["--bind 127.0.0.1 --http-bind * --http-console yes", undefined],
     ["--port 0 --unixsocket dkv.sock", "port 0"],
-    ["--port 0 --tls-port 6379 --tls-cert-file a --tls-key-file b --tls-ca-cert-file c", "port 0"],
+    [
+      "--port 0 --tls-port 6379 --tls-cert-file a --tls-key-file b.key --tls-ca-cert-file c",
+      "port 0",
+    ],
     ["--port 0 --unixsocket dkv.sock --http-console yes", undefined],
     ["--http-console no", "http-console is no"],
   ])("with '%s' the reason for no console is %p", (flags, reason) => {

@@ -23,7 +23,7 @@ function install(path: string, text: string): string {
 }
 
 const script = read("docker/entrypoint.sh").replace(
-  /(?<=[ "])\/(data|bitnami|opt\/bitnami\/\$)/g,
+  /(?<=[ "])\/(data|bitnami|opt\/dkv(?= )|opt\/bitnami\/(?!scripts))/g,
   `${root}$&`,
 );
 const ENTRY = install("bin/docker-entrypoint.sh", script);
@@ -34,7 +34,11 @@ install("real/bun", `#!/bin/sh\nshift 4\nexec ${DKV.map((word) => `'${word}'`).j
 
 const variablesFor = (bun: "shown" | "real") => ({
   PATH: `${root}/${bun}:${root}/bin:/usr/bin:/bin`,
-  DKV_DIR: `${root}/data`,
+  ...Object.fromEntries(
+    [...read("Dockerfile").matchAll(/(DKV_VOLUMES|DKV_IMAGE_VARIABLES)=(\S+)/g)].map(
+      ([, name, value]) => [name, value!.replace(/^\//, `${root}/`)],
+    ),
+  ),
 });
 const shown = (...words: string[]) => runProgram([ENTRY, ...words], { env: variablesFor("shown") });
 
@@ -55,7 +59,7 @@ describe("the entry point", () => {
     [[], "<server>"],
     [["--requirepass", "a b"], "<server><--requirepass><a b>"],
     [["/etc/none.conf"], "<server></etc/none.conf>"],
-    [[config], `<${config}>`],
+    [[config], `<server><${config}>`],
     [["nonsense"], "<nonsense>"],
     [["valkey-server", "--save", ""], "<server><--save><>"],
     [["docker-entrypoint.sh", "redis-server"], "<server>"],
@@ -77,35 +81,61 @@ describe("the entry point", () => {
     }
   });
 
-  test("finds a relative configuration file in /data, and warns of Bitnami's mounts", async () => {
+  test("runs the server in /data, unless its file is in the working directory", async () => {
+    install("opt/dkv/here.conf", "");
     install("data/own.conf", "");
-    install("bitnami/redis/data/dump.rdb", "");
-    install("opt/bitnami/valkey/mounted-etc/overrides.conf", "");
     install("shown/bun", "#!/bin/sh\npwd\n");
-    const { stdout, stderr } = await shown("redis-server", "own.conf");
-    expect(stdout).toBe(`${root}/data\n`);
-    expect(stderr).toMatch(/bitnami\/redis: mount the volume.*\n.*overrides.conf is not read/);
-    for (const folder of ["bitnami", "opt"]) fs.rmSync(join(root, folder), { recursive: true });
+    const options = { env: variablesFor("shown"), cwd: `${root}/opt/dkv` };
+    const placeOf = async (file: string) => (await runProgram([ENTRY, file], options)).stdout;
+    expect(await placeOf("own.conf")).toBe(`${root}/data\n`);
+    expect(await placeOf(config)).toBe(`${root}/data\n`);
+    expect(await placeOf("here.conf")).toBe(`${root}/opt/dkv\n`);
+  });
+
+  test("refuses a file in Bitnami's mounted-etc that would not be read", async () => {
+    const file = install("opt/bitnami/valkey/mounted-etc/overrides.conf", "");
+    const { status, stderr } = await shown("redis-server");
+    expect([status, stderr]).toEqual([1, expect.stringContaining(`Add --include ${file}`)]);
+    for (const words of [[file], ["--include", file], [`--include=${file}`]])
+      expect((await shown("redis-server", ...words)).status).toBe(0);
+    fs.rmSync(join(root, "opt/bitnami"), { recursive: true });
   });
 });
 
-test("a command for Redis's image starts dkv with Bitnami's variables, and redis-cli ping checks its health", async () => {
-  const variables = { ...variablesFor("real"), DKV_IMAGE_VARIABLES: "apply" };
-  const given = { ...variables, REDIS_PASSWORD: "made-up", REDIS_DISABLE_COMMANDS: "FLUSHALL" };
-  const server = await startServer((port) => [
-    ...["env", ...Object.entries(given).map((pair) => pair.join("="))],
-    ...[
-      ENTRY,
-      "sh",
-      "-c",
-      'exec redis-server "$@"',
-      "sh",
-      "--port",
-      `${port}`,
-      "--loglevel",
-      "nothing",
-    ],
+const inImage = (variables: Record<string, string>, ...words: string[]) => [
+  ...[
+    "env",
+    ...Object.entries({ ...variablesFor("real"), ...variables }).map((it) => it.join("=")),
+  ],
+  ...[ENTRY, ...words],
+];
+
+test.each([
+  ["the dir of a file", "volume", [install("volume.conf", `dir ${root}/volume\n`)]],
+  ["Bitnami's volume", "bitnami/redis/data", []],
+])("the data goes to %s, unless /data has some", async (_, volume, words) => {
+  const directory = join(root, volume);
+  fs.mkdirSync(directory, { recursive: true });
+  const flags = (port: number) => [...words, "--port", `${port}`, "--bind", "127.0.0.1"];
+  const identity = install("data/IDENTITY", "");
+  const { status, stderr } = await runProgram(inImage({}, ...flags(freePort())));
+  expect([status, stderr]).toEqual([1, expect.stringContaining(`or set DKV_DIR=${root}/data`)]);
+  fs.rmSync(identity);
+  await (await startServer((port) => inImage({}, ...flags(port)))).stop();
+  expect([fs.existsSync(identity), fs.readdirSync(directory)]).toEqual([
+    false,
+    expect.arrayContaining(["IDENTITY"]),
   ]);
+  fs.rmSync(join(root, volume.split("/")[0]!), { recursive: true });
+});
+
+test("a command for Redis's image starts dkv with Bitnami's variables, and redis-cli ping checks its health", async () => {
+  const variables = variablesFor("real");
+  const given = { REDIS_PASSWORD: "made-up", REDIS_DISABLE_COMMANDS: "FLUSHALL" };
+  const script = 'exec redis-server "$@"';
+  const server = await startServer((port) =>
+    inImage(given, "sh", "-c", script, "sh", "--port", `${port}`, "--loglevel", "nothing"),
+  );
   const cases: [string, Record<string, string>, number, string][] = [
     ["ping", { REDISCLI_AUTH: "made-up" }, 0, "PONG"],
     ["--no-auth-warning --pass made-up flushall", {}, 0, "ERR unknown command"],

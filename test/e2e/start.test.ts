@@ -174,6 +174,7 @@ test(
       config,
       [...lines, "bind 127.0.0.1", `dir ${join(directory, "data")}`].join("\n"),
     );
+    fs.mkdirSync(join(directory, "data"));
     const first = await runDkv([config]);
     expect(first).toEqual({ exitCode: 0, stdout: "", stderr: "" });
     const pid = Number(fs.readFileSync(pidfile, "utf8"));

@@ -29,7 +29,7 @@ if (MISSING !== "") console.warn(`skipped: renamed commands in a cluster: ${MISS
 test("CommandNames refuses an unknown command and a name that is taken, without showing the new name", () => {
   const names = (from: string, to: string) => () =>
     new CommandNames([{ from, to, place: "line 1" }]);
-  expect(names("flushal", "secret")).toThrow(/rename-command flushal \*\*\*'\nNo such command/);
+  expect(names("flushal", "secret")).toThrow(/rename-command \*\*\* \*\*\*'\nNo such command/);
   expect(names("config|set", "")).toThrow("No such command");
   expect(names("keys", "GET")).toThrow("Target command name already exists");
 });

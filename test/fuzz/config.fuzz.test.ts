@@ -13,7 +13,6 @@ import { ALL_NAMES, lookUp, REDACTED } from "../../src/config/catalogue.ts";
 import { Config } from "../../src/config/config.ts";
 import { DIRECTIVE_NAMES } from "../../src/config/directives.ts";
 import { quoteArgument, splitArguments } from "../../src/config/quoting.ts";
-import { turnsTlsOn, withoutTls } from "../../src/config/without-tls.ts";
 
 const RUNS = 10 * Number(process.env["DKV_FUZZ_RUNS"] ?? 40);
 const SEED = Number(process.env["DKV_FUZZ_SEED"] ?? 1);
@@ -62,14 +61,10 @@ function load(
 
 /** Loading what CONFIG GET prints gives the same; of Redis's other directives only the words are kept. */
 function expectStable(config: Config): void {
-  const hasTls = DIRECTIVE_NAMES.some((each) =>
-    turnsTlsOn({ name: each, args: [config.getString(each)!], place: "", source: "file" }),
-  );
   for (const each of DIRECTIVE_NAMES) {
     const text = config.getString(each)!;
     if (text === REDACTED) continue;
-    const entry = lookUp(each)!;
-    const { kind } = hasTls ? entry : withoutTls(entry);
+    const { kind } = lookUp(each)!;
     const parsed = kind.parse([text], undefined);
     if (!("value" in parsed))
       throw new Error(`${each} prints ${JSON.stringify(text)}, which is refused`);

@@ -16,8 +16,8 @@ import { DiskError, StartupError } from "../../base/errors.ts";
 import { formatDuration } from "../../base/text/duration.ts";
 import { bytesText, counted } from "../../base/text/figures.ts";
 import { BACKUP } from "../../config/backup-directives.ts";
-import { toVariable } from "../../config/sources.ts";
-import { commanderOutput } from "../../tools/terminal/commander-output.ts";
+import { toVariable } from "../../config/variables.ts";
+import { guardProgram } from "../../tools/terminal/commander-output.ts";
 import { styleFor } from "../../tools/terminal/text-table.ts";
 import { addRepositoryOptions } from "../shared/backup-options.ts";
 import { historyJson, historyLines, listHistory, problemJson } from "./backup-list.ts";
@@ -65,9 +65,7 @@ export async function runBackup(
       "Shows, checks and thins out the repository that a server writes with backup-to. These commands run on any machine " +
         `that reaches it, also while servers write there. ${command} restore brings the data back.`,
     )
-    .exitOverride()
     .showHelpAfterError("Try --help.");
-  program.configureOutput(commanderOutput(environment, program));
   const add = <Flags extends BackupFlags>(inner: Command, action: Action<Flags>): void => {
     inner.argument("<repository>", "the server's backup-to: a directory, or s3://bucket/prefix");
     inner.option("--json", "print the report as JSON", false);
@@ -81,7 +79,7 @@ export async function runBackup(
   add(describePrune(program.command("prune"), command), prune);
   add(describeRekey(program.command("rekey"), command), rekey);
   try {
-    await program.parseAsync([...argv], { from: "user" });
+    await guardProgram(program, environment).parseAsync([...argv], { from: "user" });
     return status;
   } catch (error) {
     if (!(error instanceof CommanderError)) throw error;

@@ -1,5 +1,5 @@
 /** Reads dkv.conf or gateway.conf as the service would, and has the server's own code judge it. */
-import { isAbsolute, resolve } from "node:path";
+import { resolve } from "node:path";
 import { readTextFile } from "../../base/disk/text-file.ts";
 import { StartupError } from "../../base/errors.ts";
 import { UNLOGGED } from "../../base/logger.ts";
@@ -9,7 +9,8 @@ import { lookUp } from "../../config/catalogue.ts";
 import { Config } from "../../config/config.ts";
 import type { DirectiveName } from "../../config/directives.ts";
 import { fileOf, READ_FROM_DIR } from "../../config/paths.ts";
-import { type Assignment, readEnvironment, readFileSource } from "../../config/sources.ts";
+import { type Assignment, readFileSource } from "../../config/sources.ts";
+import { readEnvironment } from "../../config/variables.ts";
 import { readConfiguredUsers } from "../../execution/access/configured-users.ts";
 import { CommandNames } from "../../execution/table/command-names.ts";
 import { PLACES, targetOf } from "../../tools/setup/machine-files.ts";
@@ -91,10 +92,8 @@ export class DkvSettings {
     if (name === "backup-to" && given.get(name).startsWith("s3://")) return;
     if (name === "backup-to" && /^file:/i.test(path)) this.#paths.set(name, given.get(name));
     else if (name === "backup-to" || lookUp(name)?.kind.label === "path") {
-      const inData = resolve(this.#paths.get("dir")!, path);
       const startsAtDir = given.isGiven("dir") && READ_FROM_DIR.some((each) => each === name);
-      const isInData = !isAbsolute(path) && startsAtDir && this.#machine.system.exists(inData);
-      this.#paths.set(name, isInData ? inData : resolve(PLACES.home, path));
+      this.#paths.set(name, resolve(startsAtDir ? this.#paths.get("dir")! : PLACES.home, path));
     }
   }
 

@@ -15,7 +15,7 @@ import {
   type SystemUser,
 } from "../../base/process/other-user.ts";
 import type { DirectiveName } from "../../config/directives.ts";
-import { toVariable } from "../../config/sources.ts";
+import { toVariable } from "../../config/variables.ts";
 import type { RescueReply, RescueRequest } from "../../tools/apply/machine/machine-rescue.ts";
 import { PLACES } from "../../tools/setup/machine-files.ts";
 import { findingText } from "../../tools/setup/machine-findings.ts";

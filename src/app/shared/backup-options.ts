@@ -15,7 +15,7 @@ import { readTextFile } from "../../base/disk/text-file.ts";
 import { StartupError } from "../../base/errors.ts";
 import { BACKUP } from "../../config/backup-directives.ts";
 import type { ConfigValues } from "../../config/directives.ts";
-import { toVariable } from "../../config/sources.ts";
+import { toVariable } from "../../config/variables.ts";
 
 /** Plain values, which a Worker can be sent. They may hold keys: never log them. */
 export interface BackupPlace {
@@ -72,22 +72,11 @@ export function backupPlace(config: ConfigValues, variables: Variables): BackupP
   if (address === "") return undefined;
   const get = (setting: Setting) => config.get(`backup-${setting}`);
   const place = placeOf(address, { variables, prefix: "backup-", get });
-  if (place.keyFile === undefined) refuseGuessedKey(variables);
   if (place.objects.kind === "s3") return place;
   const problem = overlapProblem(address, config.get("dir"));
   if (problem !== undefined) throw new StartupError(problem);
   const data = { path: config.get("dir"), freeBytesMin: config.get("min-free-disk") + SPARE_BYTES };
   return { ...place, objects: { ...place.objects, data } };
-}
-
-/** An unknown variable only causes a warning. This one would leave the data unencrypted in the repository. */
-function refuseGuessedKey(variables: Variables): void {
-  const guessed = /^DKV_BACKUP_(?!S3_|KEY_FILE$).*(KEY|PASS|SECRET|ENCRYPT)/;
-  const name = Object.keys(variables).find((each) => guessed.test(each) && variables[each]);
-  if (name === undefined) return;
-  throw new StartupError(
-    `${name} is no directive, and the backup would not be encrypted. Put the key into a file and name it by DKV_BACKUP_KEY_FILE, or remove ${name}`,
-  );
 }
 
 export function addRepositoryOptions(command: Command): Command {

@@ -1,6 +1,6 @@
 /** Parses the arguments of commands that run in this process. Commander neither prints to the console nor exits by itself. */
 import { type Command, CommanderError } from "commander";
-import { commanderOutput, type Printed } from "../../tools/terminal/commander-output.ts";
+import { guardProgram, type Printed } from "../../tools/terminal/commander-output.ts";
 
 /** "help": the help text was requested and has been printed. "wrong": the error has been printed. */
 export function parseArguments(
@@ -8,7 +8,8 @@ export function parseArguments(
   argv: readonly string[],
   printed: Printed,
 ): "parsed" | "help" | "wrong" {
-  program.exitOverride().configureOutput(commanderOutput(printed, program));
+  // Commander runs hooks only before an action.
+  guardProgram(program, printed).action(() => undefined);
   try {
     program.parse([...argv], { from: "user" });
     return "parsed";

@@ -54,9 +54,9 @@ export function readTextFile(file: string | number): string {
   return decodeText(readFileSync(file));
 }
 
-/** A file that holds one value: without the line break that editors put at its end. */
+/** A file that holds one value: without the line breaks at its end, as `$(cat file)` gives it. */
 export function readValueFile(file: string): string {
-  return readTextFile(file).replace(/(\r\n?|\n)$/, "");
+  return readTextFile(file).replace(/[\r\n]+$/, "");
 }
 
 /** Lines without their ends, whichever system's they are. */

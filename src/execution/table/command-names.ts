@@ -29,9 +29,9 @@ export class CommandNames {
   }
 
   #rename({ from, to, place }: RenamedCommand): void {
-    // The new name may be meant as a secret.
-    const line = `rename-command ${from} ***`;
     const [oldName, newName] = [nameOf(Buffer.from(from)), nameOf(Buffer.from(to))];
+    // The new name may be meant as a secret.
+    const line = `rename-command ${this.#specs.has(oldName) ? from : "***"} ***`;
     const spec = this.#specs.get(oldName);
     if (!this.#specs.delete(oldName))
       throw configurationError(place, line, "No such command in rename-command");

@@ -1,7 +1,7 @@
 /** Compares a machine with its folder: which files differ, and what each service then needs. It shows no secret. */
 import { decodeText } from "../../base/disk/text-file.ts";
 import { lookUp } from "../../config/catalogue.ts";
-import { displayLine } from "../../config/sources.ts";
+import { plannedLine } from "../../config/sources.ts";
 import { readProperties } from "../setup/java-properties.ts";
 import { targetOf } from "../setup/machine-files.ts";
 import type { MachineFolder } from "./folder/cluster-folder.ts";
@@ -70,7 +70,7 @@ function settingsOf(name: string, content: Buffer): Setting[] | undefined {
     const line = { name: directive, args, place: "", source: "file" } as const;
     return {
       meaning: JSON.stringify([directive, ...args]),
-      shown: isKnown ? displayLine(line) : `(line ${at + 1})`,
+      shown: isKnown ? plannedLine(line) : `(line ${at + 1})`,
       needsRestart: directive !== FIRST_START_ONLY,
     };
   });

@@ -297,7 +297,7 @@ describe("cluster apply refuses", () => {
     [
       "db2/dkv.conf",
       (text: string) => text.replace("peer-port", "peer-prot"),
-      /db2\/dkv.conf:\d+: .*peer-prot/,
+      /db2\/dkv.conf:\d+: .*Did you mean 'peer-port'/,
     ],
     ["db2/dkv.conf", (text: string) => `${text}logfile "a\n`, /db2\/dkv.conf:\d+: unbalanced/],
     ["db2/dkv.conf", (text: string) => `${text}maxclients\u00a0500\n`, /db2\/dkv.conf:\d+: /],

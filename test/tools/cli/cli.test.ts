@@ -215,7 +215,7 @@ test("every tool has help with examples, and none of it needs a server", async (
   expect(whole.stdout).toMatch(/^ {2}dkv cluster status /m);
   const unknown = await runTool(["clustre"]);
   expect(unknown.status).toBe(1);
-  expect(unknown.stderr).toContain("neither a command nor a configuration file 'clustre'");
+  expect(unknown.stderr).toContain("neither a command nor a configuration file");
 });
 
 test("a wrong password, and a port that speaks something else, are told apart", async () => {

@@ -24,9 +24,12 @@ test.each([
   ["dump.rdb --source-cacert ca.pem", "--source-cacert is for a running server"],
   ["dump.rdb --skip modules,streams", "The kinds are modules, arrays"],
   ["dump.rdb -u redis://127.0.0.1/3", "--uri names a database"],
-  ["http://:secret@127.0.0.1", "the source is not of the form redis[s]://"],
-  ["ann:secret@127.0.0.1:1", "A server is given as redis://host:port."],
-  ["dump.rdb -h redis://:secret@127.0.0.1", "Give a URL with --uri"],
+  ["http://:secret@127.0.0.1", "a URL begins with redis://"],
+  ["http://127.0.0.1", "the source is not of the form redis[s]://"],
+  ["ann:secret@127.0.0.1:1", "a URL begins with redis://"],
+  ["127.0.0.1:1", "A server is given as redis://host:port."],
+  ["dump.rdb -h redis://:secret@127.0.0.1", "seems to hold a password"],
+  ["dump.rdb -h redis://127.0.0.1", "Give a URL with --uri"],
   ["redis://127.0.0.1 --source-insecure", "Begin the URL with rediss://."],
 ])("import %s is refused before it connects", async (line, message) => {
   const { state, environment } = environmentOf();

@@ -144,7 +144,7 @@ const CAUSES: Record<MachineFindingName, readonly Row[]> = {
   "folder-incomplete": [[/secrets.conf is empty/, write("secrets.conf", ""), "folder"]],
   "settings-refused": [
     [/dkv.conf:<end>: write-quorum 4 is more than/, add("dkv.conf", "write-quorum 4")],
-    [/secrets.conf:<end>: 'port 1.*wrong number/, add("secrets.conf", "port 1 # one")],
+    [/secrets.conf:<end>: 'port .*wrong number/, add("secrets.conf", "port 1 # one")],
     [/dkv.conf:<end>: replicaof is for/, add("dkv.conf", "replicaof 192.0.2.9 6379")],
     [/dkv.conf:<end>: ZooKeeper: expected/, add("dkv.conf", "zookeeper zk:port")],
     [/dkv.conf:<end>: .*user declaration/, add("dkv.conf", "user app on +nonsense")],
@@ -164,7 +164,7 @@ const CAUSES: Record<MachineFindingName, readonly Row[]> = {
     ],
     [/zookeeper-tls-key-file/, add("dkv.conf", "zookeeper-tls-cert-file /etc/dkv/node.pem")],
     [
-      /dkv.conf:<end>: cannot read .*var\/lib\/dkv\/node.pem/,
+      /dkv.conf:<end>: cannot read .*var\/lib\/dkv\/data\/node.pem/,
       add("dkv.conf", "tls-cert-file node.pem"),
     ],
     [/zoo.cfg:\d+: .* expired on/, write("zookeeper.pem", expired.key + expired.cert)],

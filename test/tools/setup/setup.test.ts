@@ -316,7 +316,7 @@ describe("cluster install", () => {
     ["only root", () => Object.assign(machine, { isRoot: () => false })],
     ["package is not installed", () => fs.rmSync(machine.pathOf(ZOOKEEPER))],
     ["has no dkv.conf", () => fs.rmSync(join(out, HOSTS[1]!, "dkv.conf"))],
-    ["nonsense", () => fs.appendFileSync(join(out, HOSTS[1]!, "dkv.conf"), "nonsense 1\n")],
+    ["Bad directive", () => fs.appendFileSync(join(out, HOSTS[1]!, "dkv.conf"), "nonsense 1\n")],
     ["lacks backup.key", () => fs.rmSync(ownFile("backup.key"))],
     ["lacks myid", () => fs.rmSync(ownFile("myid"))],
     ["lacks zoo.cfg", () => fs.rmSync(ownFile("zoo.cfg"))],

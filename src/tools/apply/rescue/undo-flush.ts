@@ -1,7 +1,7 @@
 /** `cluster apply --undo-flush`: one machine exports the backup's moment before the last flush, and imports it into the running cluster. */
 import { Option } from "commander";
 import { REDIS8_FORMAT } from "../../../base/record/formats.ts";
-import { toVariable } from "../../../config/sources.ts";
+import { toVariable } from "../../../config/variables.ts";
 import { PLACES } from "../../setup/machine-files.ts";
 import { EXIT_FAILED, ToolError } from "../../tool-error.ts";
 import type { MachineFolder } from "../folder/cluster-folder.ts";
