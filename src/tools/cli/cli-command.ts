@@ -165,9 +165,12 @@ async function runOnce(
 /** Every line of standard input is a command; the first that fails does not keep the others from being run. */
 async function runLines(session: CliSession, { stdin }: ToolEnvironment): Promise<number> {
   let status = EXIT_OK;
+  let lineCount = 0;
   for await (const line of readline.createInterface({ input: stdin })) {
+    lineCount++;
     const words = splitArgumentBytes(line);
-    if (words === undefined) throw new ToolError(`quotes do not balance: ${line}`);
+    // The line may have a password.
+    if (words === undefined) throw new ToolError(`quotes do not balance in line ${lineCount}`);
     if (words.length === 0) continue;
     const outcome = await session.run(words);
     if (outcome === "failed") status = EXIT_FAILED;

@@ -170,6 +170,11 @@ describe("the options of health checks", () => {
   });
 });
 
+test("a line with an open quote is named by its number, since it may have a password", async () => {
+  const { status, stderr } = await runTool(["cli", "-p", `${server.port}`], 'PING\nAUTH "hush\n');
+  expect([status, stderr]).toEqual([2, "dkv: quotes do not balance in line 2\n"]);
+});
+
 test("several addresses: the first that answers is asked", async () => {
   const port = `${server.port}`;
   const gone = `${freePort()}`;
