@@ -30,5 +30,5 @@ export function readAclFile(file: string): AclLine[] {
 /** `users`: the rules by name, with one character per byte. Throws the system's error. */
 export function writeAclFile(file: string, users: ReadonlyMap<string, string>): void {
   const lines = [...users.keys()].sort().map((name) => `user ${name} ${users.get(name)}\n`);
-  replaceFile(file, Buffer.from(lines.join(""), "latin1"));
+  replaceFile(file, Buffer.from(lines.join(""), "latin1"), true);
 }

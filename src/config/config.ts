@@ -509,8 +509,11 @@ export class Config {
     if (this.file === undefined) return "ERR The server is running without a config file";
     const changes = new Map<string, Change>();
     for (const name of this.#changed) changes.set(name, this.#changeOf(this.#slots.get(name)!));
+    const getsSecret =
+      (userLines?.length ?? 0) > 0 ||
+      [...changes].some(([name, { isDefault }]) => lookUp(name)!.isSecret && !isDefault);
     try {
-      replaceFile(this.file, rewriteText(readTextFile(this.file), changes, userLines));
+      replaceFile(this.file, rewriteText(readTextFile(this.file), changes, userLines), getsSecret);
     } catch (cause) {
       return `ERR Rewriting config file: ${(cause as Error).message}`;
     }

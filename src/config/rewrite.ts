@@ -67,14 +67,29 @@ function syncDirectory(directory: string): void {
   }
 }
 
-/** Replaces a file's content in one step that survives a crash; a symbolic link goes on pointing to it. */
-export function replaceFile(name: string, content: string | Uint8Array): void {
+/** Gives the file the group and the mode of the former one. The permissions of that group never pass to another. */
+function keepAccess(descriptor: number, gid: number, mode: number): void {
+  try {
+    fs.fchownSync(descriptor, -1, gid);
+  } catch {
+    // This user is not in the group.
+  }
+  const isSameGroup = fs.fstatSync(descriptor).gid === gid;
+  fs.fchmodSync(descriptor, isSameGroup ? mode : (mode & 0o707) | ((mode & 0o007) << 3));
+}
+
+/**
+ * Replaces a file's content in one step that survives a crash; a symbolic link continues to point to it. A file that gets a
+ * secret is closed to all but its owner and its group.
+ */
+export function replaceFile(name: string, content: string | Uint8Array, getsSecret: boolean): void {
   const target = fs.realpathSync(name);
   const temporary = `${target}.${process.pid}.tmp`;
-  const mode = fs.statSync(target).mode & 0o777;
+  const { gid, mode } = fs.statSync(target);
   try {
-    const descriptor = fs.openSync(temporary, "w", mode);
+    const descriptor = fs.openSync(temporary, "w", 0o600);
     try {
+      keepAccess(descriptor, gid, mode & (getsSecret ? 0o770 : 0o777));
       fs.writeFileSync(descriptor, content);
       announcePause();
       fs.fsyncSync(descriptor);
