@@ -95,7 +95,11 @@ describe.skipIf(why !== "")("the users of a cluster", () => {
           replies = await node.pipeline([logIn("alice"), ...reads]);
           return replies.length === 3 && !PASSING.test(replies.join());
         });
-        expect(replies).toEqual(["OK", "mine", expect.stringContaining("can't access")]);
+        expect(replies).toEqual([
+          "OK",
+          "mine",
+          expect.stringContaining("No permissions to access a key"),
+        ]);
         const file = readFileSync(`${node.directory}/USERS`, "latin1");
         expect([file.includes("alice:*"), file.includes("of-alice")]).toEqual([true, false]);
       }

@@ -48,7 +48,7 @@ test.skipIf(MISSING !== "")(
     await untilStatus(`:${second.port} has zookeeper ${mistyped}`);
     // By then it has kept the documents, which show that its cluster has not formed.
     await second.untilLogged("waiting for more nodes");
-    expect(await second.ask("CONFIG", "SET", "requirepass", "only in memory")).toBe("OK");
+    expect(await second.ask("CONFIG", "SET", "maxclients", "999")).toBe("OK");
 
     // As when separate servers are made one ensemble. The first node is never restarted by the test.
     await cluster.zookeeper.loseData();
