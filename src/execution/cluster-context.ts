@@ -2,6 +2,7 @@
  * What commands can see of the cluster on a server that is a node of one. The program that runs the node supplies NodeView;
  * the server adds the router and what belongs to it.
  */
+
 import type { ClusterMode } from "../cluster/coordination/documents.ts";
 import type { CurrentTopology } from "../cluster/current-topology.ts";
 import type { Audience } from "../cluster/endpoint.ts";
@@ -17,6 +18,7 @@ import type { Authority } from "./node-authority.ts";
 import type { NodeAnswer, OtherNodes, SharedChanges } from "./other-nodes.ts";
 import type { Router } from "./router.ts";
 import type { SentinelFollowers } from "./shown-role.ts";
+import type { CommandNames } from "./table/command-names.ts";
 
 /** A connection to or from another node, as CLUSTER LINKS shows it. */
 export interface LinkDescription {
@@ -44,6 +46,8 @@ export interface GatewayDescription {
 
 /** The gateways of the cluster, without this process (server/gateways). */
 export interface Gateways {
+  /** The `rename-command` lines of the other nodes, which come over the same links. */
+  readonly rules: { govern(names: CommandNames, topology: CurrentTopology): void };
   /** Those with a link to this node. */
   readonly linked: readonly GatewayDescription[];
   /** Has them run an encoded request. Returns the replies of those that answer in time. */

@@ -77,6 +77,8 @@ const KV_PREFIX = "/kv/";
 const CONSOLE_PREFIX = "/console/";
 const PAGES = ["/", "/metrics", "/cluster"];
 const PROBES = ["/livez", "/readyz", "/healthz"];
+/** All paths that the port serves, with prefixes for values and the console. test/access has a row for each. */
+export const HTTP_ROUTES: readonly string[] = [...PROBES, ...PAGES, KV_PREFIX, CONSOLE_PREFIX];
 const LOADING = "LOADING dkv is loading the dataset in memory";
 const INDEX = `/metrics   /cluster   /kv/<key>   /livez   /readyz`;
 

@@ -265,7 +265,8 @@ export class Server {
     this.#loopback.execute(units);
   }
 
-  #followTopology({ id, topology }: RoutedNode): void {
+  #followTopology({ id, topology, gateways }: RoutedNode): void {
+    gateways?.rules.govern(this.#context.commandNames, topology);
     let epoch = topology.value.setOf(id)?.epoch;
     let { mode } = topology;
     let pauseEpoch = epochOfPause(topology, id);

@@ -232,7 +232,8 @@ test("a refusal of finalize says whether an earlier primary has closed the way b
     const { port } = (await status()).sets[set].nodes[0];
     const node = cluster.nodes.find((each) => each.port === port)!;
     await node.kill();
-    launch(node, "new", ["--rename-command", "FINALIZE", "OTHER"]);
+    node.preload = join(import.meta.dirname, "refused-finalize.ts");
+    node.launch();
     await untilWritten();
     const { exitCode, stderr } = await tool("finalize", "--yes");
     expect(exitCode).toBe(1);

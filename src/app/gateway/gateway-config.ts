@@ -19,7 +19,6 @@ nothing connects back. It stores nothing, and waits for a cluster that is not up
 It takes the directives of a node, also from DKV_<NAME>: see ${command} --help. These matter:
   --zookeeper, --zookeeper-auth, --zookeeper-tls...   as at the nodes
   --cluster-secret, --cluster-secret-file             as at the nodes
-  --requirepass                                       as at the nodes
   --tls-cluster, --tls-cert-file, --tls-key-file, --tls-ca-cert-file
                                                       as at the nodes
   --port, --tls-port, --unixsocket   for the application (default: port 6379)
@@ -29,6 +28,7 @@ It takes the directives of a node, also from DKV_<NAME>: see ${command} --help. 
   --dir                              for nameless files with the bytes of slow clients (default: TMPDIR)
   --cluster-machine                  its name in \`${command} cluster status\` (default: the host's name)
 
+It takes the users, the password and the disabled or renamed commands from the nodes.
 The directives that CONFIG SET shares in a plain cluster follow the primary, unless they are given.
 
 Example:

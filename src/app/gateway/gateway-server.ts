@@ -39,7 +39,7 @@ import {
   storeOptions,
 } from "../node/node-parts.ts";
 import { NodeUsers } from "../node/stored-users.ts";
-import { linkSecrets } from "../shared/cluster-secret.ts";
+import { linkSecrets, refuseLoginsWithoutSecret } from "../shared/cluster-secret.ts";
 import { awaitCluster, ClusterFollower } from "./cluster-follower.ts";
 import { gatewayNode } from "./gateway-node.ts";
 
@@ -55,7 +55,9 @@ const UNLINKED =
 const NO_SPILL =
   "dir is missing, full or not writable, so slow clients keep their bytes in memory, and may hold up others: choose another with --dir";
 const NO_PASSWORD =
-  "the nodes have requirepass, and this gateway would let clients in without a password: give it the same requirepass";
+  "the nodes have requirepass, and this gateway would let clients in without a password: give it the same requirepass, or upgrade the nodes";
+const OWN_USERS =
+  "the nodes have requirepass, and this gateway has users that the cluster lacks: give its aclfile or user lines to the nodes, or remove them";
 
 /** `directory` has only the nameless files of slow clients. */
 export type GatewayParts = Omit<NodeParts, "executor">;
@@ -76,6 +78,7 @@ export class GatewayServer implements RunningNode {
   readonly #outageLog: Timer;
   readonly server: Server;
   #addresses: ReadonlyMap<string, PeerEndpoint> = new Map();
+  #isServing = false;
   /** Runs the questions of nodes. */
   #loopback: PeerLink | undefined = undefined;
 
@@ -142,6 +145,7 @@ export class GatewayServer implements RunningNode {
       clock,
       topology,
       onSet: (set) => this.#cluster.noteSet(set),
+      onLogin: () => this.#followRules(),
       run: (request) => this.#run(request),
     });
     const forwarder = new PeerForwarding({ transport, clock, account, gateways: this.#nodes });
@@ -164,7 +168,7 @@ export class GatewayServer implements RunningNode {
     });
     this.#users = this.#makeUsers(cluster.id);
     this.#outageLog = logOutages(() => this.#outageCauses(), clock, logger);
-    topology.onChange(() => this.#onTopology());
+    topology.onChange(() => this.#followRules());
   }
 
   get port(): number {
@@ -191,8 +195,10 @@ export class GatewayServer implements RunningNode {
     users.unconfirmed = UNLINKED;
     await this.#users.start(users);
     while (!this.#isReady) await sleep(clock, POLL_MS);
-    if (this.#nodes.needsPassword === true && users.newcomer !== NO_USER)
-      throw new StartupError(NO_PASSWORD);
+    const weakness = this.#weakness;
+    if (weakness !== undefined) throw new StartupError(weakness);
+    refuseLoginsWithoutSecret(this.#parts.config, users);
+    this.#isServing = true;
     this.#keeper.onTimer = (lateMs) => this.server.stalls.sample(lateMs);
     this.server.listen();
   }
@@ -208,7 +214,19 @@ export class GatewayServer implements RunningNode {
   get #isReady(): boolean {
     const set = this.#cluster.topology.value.ownerOf(PLAIN_SLOT);
     const isServed = set !== undefined && this.#servedSets.isServed(set);
-    return isServed && this.#users.held.isCurrent && this.#nodes.needsPassword !== undefined;
+    return isServed && this.#users.held.isCurrent && this.#nodes.knowsPrimary;
+  }
+
+  /** Why this gateway would admit clients that the nodes refuse, with what to do; undefined if it would admit none. */
+  get #weakness(): string | undefined {
+    const { users } = this.server.context;
+    if (this.#nodes.login?.needsPassword !== true) return undefined;
+    if (users.newcomer !== NO_USER) return NO_PASSWORD;
+    return users.lines.size > 0 && !this.#users.held.hasDocument ? OWN_USERS : undefined;
+  }
+
+  get #obstacle(): string | undefined {
+    return this.#cluster.obstacle ?? (this.#isServing ? this.#weakness : undefined);
   }
 
   #openSockets(clusterId: string, { peerTls }: LinkSettings): SocketTransport {
@@ -239,6 +257,8 @@ export class GatewayServer implements RunningNode {
       nodeId: this.#self.id,
       port: this.#forwarding.userLinks,
       timeoutMs: () => config.get("cluster-quorum-timeout"),
+      // A gateway takes the users' document after it has put them into effect.
+      onInstalled: () => queueMicrotask(() => this.#followRules()),
     });
   }
 
@@ -252,9 +272,10 @@ export class GatewayServer implements RunningNode {
     this.#transport.setPeers(new Map(targets));
   }
 
-  #onTopology(): void {
+  #followRules(): void {
     const { users } = this.server.context;
-    const { obstacle } = this.#cluster;
+    this.#users.inherit(this.#nodes.login?.passwords ?? []);
+    const obstacle = this.#obstacle;
     const isBarred = obstacle !== undefined;
     users.unconfirmed = isBarred ? `ERR ${obstacle}` : UNLINKED;
     if (isBarred === users.isBarred) return;
@@ -267,7 +288,8 @@ export class GatewayServer implements RunningNode {
   }
 
   #outageCauses(): string[] {
-    const { obstacle, topology, coordinator } = this.#cluster;
+    const { topology, coordinator } = this.#cluster;
+    const obstacle = this.#obstacle;
     if (obstacle !== undefined) return [obstacle];
     return outageCauses({
       topology,

@@ -9,22 +9,50 @@ import { Request } from "../../resp/request.ts";
 import { ABSENT_COMMANDS } from "./absent-commands.ts";
 import { type CommandSpec, TOP_LEVEL_COMMANDS } from "./command-table.ts";
 
+/** The new name of each command that `rename-command` hides, by its original name. Empty: it is disabled. */
+export type HiddenCommands = Readonly<Record<string, string>>;
+
 export class CommandNames {
   /** Whether any command is renamed or disabled. Hot: read once per command. */
-  readonly areChanged: boolean;
+  areChanged = false;
+  /** By this server's own lines. */
+  readonly hidden: HiddenCommands;
   /** By current name, in lower case with one character per byte. Undefined for a command that dkv lacks. */
   readonly #specs = new Map<string, CommandSpec | undefined>();
-  readonly #nameBytesMax: number;
+  #nameBytesMax = 0;
   /** Requests that have their original name again. A command that waits is looked up once more. */
   readonly #restored = new WeakSet<Request>();
 
   /** Throws StartupError for a command that does not exist, and for a name that is taken. */
   constructor(renames: readonly RenamedCommand[]) {
-    this.areChanged = renames.length > 0;
     for (const name of Object.keys(ABSENT_COMMANDS))
       if (!name.includes("|")) this.#specs.set(name, undefined);
     for (const spec of TOP_LEVEL_COMMANDS) this.#specs.set(spec.name, spec);
     for (const rename of renames) this.#rename(rename);
+    const names = new Map([...this.#specs].map(([name, spec]) => [spec, name]));
+    const changed = TOP_LEVEL_COMMANDS.filter((spec) => !this.hasOwnName(spec));
+    this.hidden = Object.fromEntries(changed.map((spec) => [spec.name, names.get(spec) ?? ""]));
+    this.follow([], false);
+  }
+
+  /**
+   * Applies the lines of other nodes, too. A command that any of them disables is disabled. One that any renames has only its new
+   * names. At a gateway those of the nodes replace its own, which may be out of date.
+   */
+  follow(others: readonly HiddenCommands[], isGateway: boolean): void {
+    const all = [this.hidden, ...others];
+    this.#specs.clear();
+    this.areChanged = false;
+    for (const spec of TOP_LEVEL_COMMANDS) {
+      const namesIn = (lists: readonly HiddenCommands[]) =>
+        lists.flatMap((hidden) => hidden[spec.name] ?? []);
+      const given = namesIn(all);
+      this.areChanged ||= given.length > 0;
+      if (given.includes("")) continue;
+      const ofNodes = isGateway ? namesIn(others) : given;
+      for (const name of [ofNodes, given, [spec.name]].find((names) => names.length > 0)!)
+        if (!this.#specs.has(name) || this.hidden[spec.name] === name) this.#specs.set(name, spec);
+    }
     this.#nameBytesMax = Math.max(...[...this.#specs.keys()].map((name) => name.length));
   }
 

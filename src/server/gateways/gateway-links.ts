@@ -7,7 +7,8 @@
  *
  *     type      from     fields                  body
  *     hello     gateway  address, version                               the first message of the link
- *     settings  node     values, needsPassword                          all shared directives, and later each change
+ *     settings  node     values, needsPassword, passwords               all shared directives, and later each change
+ *     commands  node     hidden                                         its `rename-command`; also to other nodes (node-rules.ts)
  *     set       node     version                 the document of its replica set
  *     question  either   number                  a request              a gateway runs it; a node asks its other gateways
  *     answers   either   number, senders         their replies in a row
@@ -32,7 +33,10 @@ const headSchema = z.discriminatedUnion("type", [
     type: z.literal("settings"),
     values: z.record(z.string(), z.string()),
     needsPassword: z.boolean(),
+    /** The rules for `requirepass` and `requirepass-also`. dkv 0.14.0 leaves them out. */
+    passwords: z.array(z.string().regex(/^#[0-9a-f]{64}$/)).optional(),
   }),
+  z.object({ type: z.literal("commands"), hidden: z.record(z.string(), z.string()) }),
   z.object({ type: z.literal("set"), version: z.int() }),
   z.object({ type: z.literal("question"), number: z.int() }),
   z.object({

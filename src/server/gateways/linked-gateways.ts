@@ -1,4 +1,4 @@
-/** The gateways that are linked to this node. It tells them its settings and its set, and passes questions on to them. */
+/** The gateways that are linked to this node. It tells them its settings, its rules and its set, and passes questions on to them. */
 import type { Clock } from "../../base/clock.ts";
 import type { FoundDocument } from "../../cluster/coordination/document-folder.ts";
 import {
@@ -9,8 +9,10 @@ import type { Link } from "../../cluster/transport/transport.ts";
 import type { Config } from "../../config/config.ts";
 import type { DirectiveName } from "../../config/directives.ts";
 import { GATEWAY_DIRECTIVES } from "../../config/shared-directives.ts";
+import { sourcePasswords } from "../../execution/access/user-lines.ts";
 import type { GatewayDescription, Gateways } from "../../execution/cluster-context.ts";
 import type { NodeAnswer } from "../../execution/other-nodes.ts";
+import { CommandNames, type HiddenCommands } from "../../execution/table/command-names.ts";
 import {
   type GatewayHandlers,
   type GatewayMessage,
@@ -18,12 +20,22 @@ import {
   sendAnswers,
   sendMessage,
 } from "./gateway-links.ts";
+import { NodeRules } from "./node-rules.ts";
 
 /** The longest time for which a silent gateway holds up a command. A gateway that asks through this node waits longer. */
 const ANSWER_MS_MAX = 1500;
 
+/** The other end must miss no setting: over its next link it gets all of them. */
+function tell(link: Link, message: GatewayMessage): void {
+  if (!sendMessage(link, message)) link.close("it takes no messages");
+}
+
 export class LinkedGateways implements GatewayHandlers, Gateways {
+  readonly rules = new NodeRules(false);
   readonly #config: Config;
+  readonly #hidden: HiddenCommands;
+  /** The links that have been told #hidden. */
+  readonly #told = new WeakSet<Link>();
   readonly #questions: OpenQuestions;
   readonly #gateways = new Map<Link, GatewayDescription>();
   #set: FoundDocument<ReplicaSetDocument> | undefined = undefined;
@@ -31,10 +43,13 @@ export class LinkedGateways implements GatewayHandlers, Gateways {
   constructor(config: Config, clock: Clock) {
     this.#config = config;
     this.#questions = new OpenQuestions(clock);
-    for (const name of GATEWAY_DIRECTIVES)
-      config.onChange(name, () => {
-        for (const link of this.#gateways.keys()) this.#tellSettings(link, [name]);
-      });
+    this.#hidden = new CommandNames(config.renamedCommands).hidden;
+    const tellAll = (names: readonly DirectiveName[]): void => {
+      for (const link of this.#gateways.keys()) this.#tellSettings(link, names);
+    };
+    for (const name of GATEWAY_DIRECTIVES) config.onChange(name, () => tellAll([name]));
+    for (const name of ["requirepass", "requirepass-also"] as const)
+      config.onChange(name, () => tellAll([]));
   }
 
   get linked(): GatewayDescription[] {
@@ -56,6 +71,12 @@ export class LinkedGateways implements GatewayHandlers, Gateways {
     for (const link of this.#gateways.keys()) this.#tellSet(link);
   }
 
+  /** A node that has hidden commands before its restart answers with its present ones. Nodes without any exchange nothing. */
+  onUp(link: Link): void {
+    const hasRules = Object.keys(this.#hidden).length > 0 || this.rules.hidesAny(link.peer);
+    if (hasRules) this.#tellCommands(link);
+  }
+
   onDown(link: Link): void {
     this.#gateways.delete(link);
     this.#questions.onDown(link);
@@ -65,19 +86,24 @@ export class LinkedGateways implements GatewayHandlers, Gateways {
     if (message.type === "answers") this.#questions.onAnswers(message, body);
     if (message.type === "question")
       void this.ask([body], link).then((answers) => sendAnswers(link, message.number, answers));
+    if (message.type === "commands") this.rules.take(link.peer, message.hidden);
+    if (message.type === "commands" || message.type === "hello") this.#tellCommands(link);
     if (message.type !== "hello") return;
     this.#gateways.set(link, { id: link.peer, address: message.address, version: message.version });
     this.#tellSettings(link, GATEWAY_DIRECTIVES);
     this.#tellSet(link);
   }
 
-  /** A gateway must miss no setting: over its next link it gets all of them. */
   #tellSettings(link: Link, names: readonly DirectiveName[]): void {
     const config = this.#config;
     const values = Object.fromEntries(names.map((name) => [name, config.getString(name)!]));
-    const needsPassword = config.get("requirepass") !== "";
-    if (!sendMessage(link, { type: "settings", values, needsPassword }))
-      link.close("it takes no messages");
+    const passwords = sourcePasswords(config);
+    tell(link, { type: "settings", values, needsPassword: passwords.length > 0, passwords });
+  }
+
+  #tellCommands(link: Link): void {
+    if (!this.#told.has(link)) tell(link, { type: "commands", hidden: this.#hidden });
+    this.#told.add(link);
   }
 
   #tellSet(link: Link): void {

@@ -21,6 +21,7 @@ import {
   sendAnswers,
   sendMessage,
 } from "./gateway-links.ts";
+import { NodeRules } from "./node-rules.ts";
 
 const ANSWER_MS_MAX = 2000;
 
@@ -31,17 +32,28 @@ export interface LinkedNodesParts {
   readonly topology: CurrentTopology;
   /** Called with the document of a set that has a writer, in the version that the sender has. */
   onSet(set: FoundDocument<ReplicaSetDocument>): void;
+  /** Called when `login` may have changed. */
+  onLogin(): void;
   /** Runs a request here. Resolves with undefined if it has no reply. */
   run(request: Buffer): Promise<Buffer | undefined>;
 }
 
-interface NodeSettings {
-  readonly values: Record<string, string>;
+/** What a node asks of `default` while the cluster has stored no password for it. */
+export interface NodeLogin {
   readonly needsPassword: boolean;
+  /** Undefined from a node of 0.14.0. */
+  readonly passwords?: readonly string[] | undefined;
+}
+
+interface NodeSettings extends NodeLogin {
+  readonly values: Record<string, string>;
 }
 
 export class LinkedNodes implements GatewayHandlers, Gateways {
   readonly linked: readonly GatewayDescription[] = [];
+  readonly rules = new NodeRules(true);
+  /** That of the primary, or without a link to it that of another node; undefined until a node has told its settings. */
+  login: NodeLogin | undefined = undefined;
   readonly #parts: LinkedNodesParts;
   readonly #questions: OpenQuestions;
   readonly #settings = new Map<Link, NodeSettings>();
@@ -54,10 +66,8 @@ export class LinkedNodes implements GatewayHandlers, Gateways {
     parts.topology.onChange(() => this.#followPrimary());
   }
 
-  /** Whether the primary has requirepass; undefined until it has told its settings. */
-  get needsPassword(): boolean | undefined {
-    const link = this.#primaryLink;
-    return link && this.#settings.get(link)!.needsPassword;
+  get knowsPrimary(): boolean {
+    return this.#primaryLink !== undefined;
   }
 
   /** Asks through one node, which has a link from every gateway. */
@@ -81,9 +91,10 @@ export class LinkedNodes implements GatewayHandlers, Gateways {
     if (message.type === "answers") this.#questions.onAnswers(message, body);
     else if (message.type === "question") void this.#answer(link, message.number, body);
     else if (message.type === "set") this.#takeSet(body, message.version);
+    else if (message.type === "commands") this.rules.take(link.peer, message.hidden);
     else if (message.type === "settings") {
       const values = { ...this.#settings.get(link)?.values, ...message.values };
-      this.#settings.set(link, { values, needsPassword: message.needsPassword });
+      this.#settings.set(link, { ...message, values });
       this.#followPrimary();
     }
   }
@@ -98,6 +109,10 @@ export class LinkedNodes implements GatewayHandlers, Gateways {
   #followPrimary(): void {
     const { config } = this.#parts;
     const link = this.#primaryLink;
+    const told = [...this.#settings.values()];
+    const other = told.find(({ needsPassword }) => needsPassword) ?? told[0];
+    this.login = (link && this.#settings.get(link)) ?? other ?? this.login;
+    this.#parts.onLogin();
     if (link === undefined) return;
     const { values } = this.#settings.get(link)!;
     for (const name of GATEWAY_DIRECTIVES) {
