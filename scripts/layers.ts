@@ -41,7 +41,7 @@ const LAYOUT: Layout = {
     server: "base cluster commands config execution resp routing store",
     "server/sentinel": "base cluster commands config execution resp routing server",
     http: "base cluster commands config execution health resp server",
-    console: "base cluster commands config execution health http resp routing server",
+    console: "base cluster commands execution health http resp routing server",
     "console/page": "base console health",
     "migration/psync": "base rdb resp",
     "migration/load": "base commands config execution migration/psync rdb resp search server store",

@@ -4,8 +4,11 @@ import { toBytes } from "../../base/bytes/byte-text.ts";
 import { isValueSince0140, REDIS8_FORMAT } from "../../base/record/formats.ts";
 import { CommandError } from "../../base/reply-errors.ts";
 import { nodesBelow } from "../../cluster/format-gate.ts";
-import { ADMISSION_DIRECTIVES } from "../../config/shared-directives.ts";
-import { rewriteConfiguration, rewrittenUsers } from "../../execution/access/configured-users.ts";
+import {
+  refuseOwnAdmission,
+  rewriteConfiguration,
+  rewrittenUsers,
+} from "../../execution/access/configured-users.ts";
 import { namesFit, SYNTAX_ERROR } from "../../execution/arguments.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import { passOnRequirepass } from "../shared/change-users.ts";
@@ -49,15 +52,6 @@ function checkOlderNodes({ server }: CommandContext, name: string, value: string
     );
 }
 
-/** The other nodes would continue to admit the clients that this one refuses. */
-function checkAdmission({ server }: CommandContext, changed: readonly string[]): void {
-  const name = changed.find((each) => ADMISSION_DIRECTIVES.has(each));
-  if (name !== undefined && server.cluster !== undefined)
-    throw new CommandError(
-      `ERR CONFIG SET failed (possibly related to argument '${name}') - it would change only one process of the cluster: change the configuration of all nodes and gateways, and restart them one by one`,
-    );
-}
-
 function set(context: CommandContext): void {
   const { server, client, request, reply } = context;
   if (request.count % 2 !== 0) {
@@ -74,7 +68,7 @@ function set(context: CommandContext): void {
   for (const [name, value] of pairs) checkOlderNodes(context, name, value ?? "");
   const password = pairs.find(([name]) => name.toLowerCase() === "requirepass")?.[1];
   const error = server.config.set(pairs, (changed) => {
-    checkAdmission(context, changed);
+    if (server.cluster !== undefined) refuseOwnAdmission(changed);
     if (password !== undefined) passOnRequirepass(context, password, changed);
   });
   // The other nodes take over the shared directives (routing/pubsub/shared-settings.ts).

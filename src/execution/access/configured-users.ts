@@ -12,6 +12,7 @@ import { readAclFile, writeAclFile } from "../../config/acl-file.ts";
 import type { Config } from "../../config/config.ts";
 import { fileOf } from "../../config/paths.ts";
 import { quoteByteWord } from "../../config/quoting.ts";
+import { ADMISSION_DIRECTIVES } from "../../config/shared-directives.ts";
 import { type Assignment, configurationError, displayLine } from "../../config/sources.ts";
 import { areSameLines } from "../../store/directory/users-file.ts";
 import { BAD_SYNTAX, SPACE_OR_NUL } from "./command-rights.ts";
@@ -185,6 +186,15 @@ export function saveUsers(config: Config, lines: UserLines): void {
       cause: error,
     });
   }
+}
+
+/** Throws CommandError if CONFIG SET in a cluster changes which clients may connect: the other nodes would continue to admit them. */
+export function refuseOwnAdmission(changed: readonly string[]): void {
+  const name = changed.find((each) => ADMISSION_DIRECTIVES.has(each));
+  if (name !== undefined)
+    throw new CommandError(
+      `ERR CONFIG SET failed (possibly related to argument '${name}') - it would change only one process of the cluster: change the configuration of all nodes and gateways, and restart them one by one`,
+    );
 }
 
 /** CONFIG REWRITE, with the current `lines` if the configuration has `user` lines. Returns the error, or undefined. */
