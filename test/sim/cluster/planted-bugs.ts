@@ -119,21 +119,6 @@ export const CLUSTER_BUGS: readonly ClusterBug[] = [
     isRare: true,
   },
   {
-    name: "replies that wait for a commit leave at a step-down",
-    file: "src/server/outbox.ts",
-    correct: "withdraw(this.reply, from, marks, withdrawal);",
-    wrong: "if (from < 0) withdraw(this.reply, from, marks, withdrawal);",
-    isRare: true,
-  },
-  {
-    name: "a write of unknown outcome is called refused, so that clients try it again",
-    file: "src/execution/withdraw-replies.ts",
-    correct: `"-UNKNOWN the write may`,
-    wrong: `"-TRYAGAIN the write may`,
-    theme: "isolation",
-    isRare: true,
-  },
-  {
     name: "replies do not wait for the commit",
     file: "src/server/outbox.ts",
     correct: "const isSure = tag <= passed.committed && round <= passed.confirmed;",

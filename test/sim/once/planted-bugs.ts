@@ -80,6 +80,22 @@ export const ONCE_BUGS: readonly OnceBug[] = [
     shownBy: /no metric counts/,
   },
   {
+    name: "replies that wait for a commit leave at a step-down",
+    file: "src/server/outbox.ts",
+    correct: "withdraw(this.reply, from, marks, withdrawal);",
+    wrong: "if (from < 0) withdraw(this.reply, from, marks, withdrawal);",
+    schedule: "its partition heals (lost)",
+    shownBy: /a lost write is done/,
+  },
+  {
+    name: "a write of unknown outcome is called refused, so that clients try it again",
+    file: "src/execution/withdraw-replies.ts",
+    correct: `"-UNKNOWN the write may`,
+    wrong: `"-TRYAGAIN the write may`,
+    schedule: "its partition outlasts the time limit",
+    shownBy: WRONG,
+  },
+  {
     name: "a deposed writer gives its own clients up at once",
     file: SESSION,
     correct: "if (!this.awaitsOutcome && this.#silentTag === 0) {",
