@@ -39,7 +39,13 @@ import {
   unknownType,
   type ValueForm,
 } from "./rdb-values.ts";
-import { indexObstacle, type RdbIndex, readIndexes } from "./search-indexes.ts";
+import {
+  decodeIndexes,
+  INDEXES_FIELD,
+  indexObstacle,
+  type RdbIndex,
+  readIndexes,
+} from "./search-indexes.ts";
 
 const MAGIC = /^(?:REDIS(\d{4})|VALKEY(\d{3}))$/;
 const MAGIC_BYTES = 9;
@@ -371,7 +377,10 @@ export class RdbFile {
     if (opcode === RdbOpcode.LIBRARY) return { kind: "library", code: window.text() };
     if (opcode === RdbOpcode.AUX) {
       const name = window.text().toString("latin1");
-      return { kind: "aux", name, value: window.text().toString("latin1") };
+      const value = window.text().toString("latin1");
+      return name === INDEXES_FIELD
+        ? this.#admitIndexes(decodeIndexes(value))
+        : { kind: "aux", name, value };
     }
     if (opcode === RdbOpcode.DATABASE) this.#database = window.length();
     else if (opcode === RdbOpcode.MODULE_DATA) return this.#readModuleData();
@@ -383,12 +392,16 @@ export class RdbFile {
 
   #readModuleData(): RdbItem | undefined {
     const { offset } = this;
-    const indexes = readIndexes(this.#window)?.filter((index) => this.#admitIndex(index));
-    if (indexes !== undefined) return { kind: "indexes", indexes };
+    const indexes = readIndexes(this.#window);
+    if (indexes !== undefined) return this.#admitIndexes(indexes);
     this.#window.seek(offset);
     const obstacle = passModuleData(this.#window);
     if (obstacle !== undefined) this.#report.obstacles.meet(obstacle);
     return undefined;
+  }
+
+  #admitIndexes(indexes: readonly RdbIndex[]): RdbItem {
+    return { kind: "indexes", indexes: indexes.filter((index) => this.#admitIndex(index)) };
   }
 
   /** If the kind is skipped, so are the commands that would keep any index up to date. */
@@ -413,10 +426,9 @@ export class RdbFile {
       const keyData = passKeyData(window);
       return this.#readKey(window.byte(), keyData);
     }
-    window.passText();
-    window.passEach(window.length(), "nn");
-    this.#report.warn("Valkey was importing slots: the file may have only some of their keys");
-    return undefined;
+    throw this.#error(
+      "Valkey was importing slots, so the file has only some of their keys: let that migration end, and save again",
+    );
   }
 
   #readKey(rdbType: number, keyData?: Obstacle): RdbKey | undefined {

@@ -13,8 +13,12 @@
  *     synonym  word, a list of groups
  *
  * Strings end with a zero byte, except stop words and separators. Texts have one character per byte.
+ *
+ * A server without that module refuses such data. So an export of dkv has its indexes in an auxiliary field, which Redis ignores:
+ * a list of `{name, words, aliases}` in JSON.
  */
 
+import { z } from "zod";
 import { BAD_FORMAT, ensure } from "./byte-reader.ts";
 import { ModuleItem, moduleIdOf } from "./foreign-values.ts";
 import { type Obstacle, shownKey } from "./obstacles.ts";
@@ -27,6 +31,19 @@ export interface RdbIndex {
   readonly aliases: readonly string[];
   /** The options that dkv does not have. The words are of no use unless this is empty. */
   readonly lacking: readonly string[];
+}
+
+export const INDEXES_FIELD = "dkv-indexes";
+const texts = z.array(z.string());
+const exportedIndexes = z.array(z.object({ name: z.string(), words: texts, aliases: texts }));
+
+/** Takes the value of INDEXES_FIELD. Throws BAD_FORMAT. */
+export function decodeIndexes(value: string): RdbIndex[] {
+  try {
+    return exportedIndexes.parse(JSON.parse(value)).map((index) => ({ ...index, lacking: [] }));
+  } catch (error) {
+    throw error instanceof SyntaxError || error instanceof z.ZodError ? BAD_FORMAT : error;
+  }
 }
 
 const FIRST_ID = moduleIdOf("ft_index0", 0);

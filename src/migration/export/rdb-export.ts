@@ -4,6 +4,7 @@
  *     magic, fa name value …                      auxiliary fields
  *     fe database, then for each key: [fc expiry (8)] type key value (commands/dump/value-writer.ts)
  *     f5 code …                                   libraries, last: those of several replica sets are merged
+ *     fa dkv-indexes …                            search indexes, likewise (rdb/search-indexes.ts)
  *     ff, CRC-64 of all before (8)
  *     [SELECT, HPEXPIREAT …]                      in an AOF: the expiries of fields
  *
@@ -34,8 +35,9 @@ import {
   REDIS_70,
 } from "../../rdb/rdb-dialects.ts";
 import { RdbWriter } from "../../rdb/rdb-writer.ts";
+import { INDEXES_FIELD } from "../../rdb/search-indexes.ts";
 import { quoteBytes } from "../../resp/reply-text.ts";
-import { commandsOf, type IndexCatalog, newestEntries } from "../../search/index/catalog.ts";
+import { creationsOf, type IndexCatalog, newestEntries } from "../../search/index/catalog.ts";
 import { indexesOf } from "../../search/index/indexes.ts";
 import { inUnit, type JobStep, type Outlet, type Steps } from "../../store/jobs/job.ts";
 import type { ScannedKey } from "../../store/keyspace/scanned-key.ts";
@@ -157,8 +159,7 @@ class RdbExport {
     const writer = this.#writer;
     this.#dialect = dialect ?? (await this.#findDialect(sources));
     writer.raw(Buffer.from(this.#dialect.magic));
-    writer.byte(Opcode.AUX);
-    for (const text of ["ctime", `${Math.floor(nowMs / 1000)}`]) writer.text(Buffer.from(text));
+    this.#writeAux("ctime", `${Math.floor(nowMs / 1000)}`);
     const totalBytes = sources.reduce((sum, { bytes }) => sum + bytes + 1, 0);
     let doneBytes = 0;
     for (const source of sources) {
@@ -171,12 +172,20 @@ class RdbExport {
       writer.byte(Opcode.LIBRARY);
       writer.text(Buffer.from(code, "latin1"));
     }
+    const indexes =
+      selection === undefined && !this.#options.isFunctionsOnly ? creationsOf(this.#catalog) : [];
+    if (indexes.length > 0) this.#writeAux(INDEXES_FIELD, JSON.stringify(indexes));
     writer.byte(Opcode.END);
     await this.#writePiece();
     await this.#write(checksumBytes(this.#crc!));
     for (const piece of this.#commands?.pieces() ?? []) await this.#write(piece);
     this.#noteChanges();
     return { keyCount: this.#keyCount, libraryCount: codes.length, bytes: this.#bytes };
+  }
+
+  #writeAux(name: string, value: string): void {
+    this.#writer.byte(Opcode.AUX);
+    for (const text of [name, value]) this.#writer.text(Buffer.from(text, "latin1"));
   }
 
   #write(bytes: Buffer): Promise<void> {
@@ -419,9 +428,13 @@ class RdbExport {
       note(
         "the file has time series: the server that loads it needs RedisTimeSeries 1.12 or later, and 8.6 for NaN",
       );
-    for (const words of commandsOf(this.#catalog)) {
+    const commands = creationsOf(this.#catalog).flatMap(({ name, words, aliases }) => [
+      ["FT.CREATE", name, ...words],
+      ...aliases.map((alias) => ["FT.ALIASADD", alias, name]),
+    ]);
+    for (const words of commands) {
       const line = words.map((word) => quoteBytes(Buffer.from(word, "latin1"))).join(" ");
-      note(`the file has no search indexes: after it is loaded, send ${line}`);
+      note(`Redis makes no search indexes from the file: after it is loaded there, send ${line}`);
     }
     if (this.#highestDatabase >= DEFAULT_DATABASES)
       note(`the server that loads the file needs 'databases ${this.#highestDatabase + 1}' or more`);

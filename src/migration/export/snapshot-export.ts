@@ -157,7 +157,7 @@ class SnapshotExport {
     const { isSuccess, errors } = await child.ended;
     if (!isSuccess) signal.throwIfAborted();
     if (!isSuccess) throw new ExportError(errors || "the child process has failed");
-    for (const line of errors.split("\n")) if (line !== "") this.#parts.logger.warn({}, line);
+    for (const line of errors.split("\n")) if (line !== "") this.#parts.logger.info({}, line);
     await this.#receiver.finish(signal);
   }
 

@@ -102,6 +102,7 @@ class FilesLoad {
         pause: () => this.#pause(),
       });
       await this.#window.drain().catch(failFeed);
+      await log.awaitIndexes();
       // Keys of an RDB may have been evicted since a client's FEED CLOSE.
       if (!store.feeds.sources.all.some(({ name }) => name === SOURCE))
         failFeed(new FeedClosed(SOURCE));

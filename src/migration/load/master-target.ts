@@ -171,6 +171,7 @@ export class MasterTarget implements FollowTarget {
     try {
       const onProgress = (progress: { bytes: number }) => loading.advanceTo(progress.bytes);
       await loadRdb({ server: context, file, report, keepsExpired: true, signal, onProgress });
+      await log.awaitIndexes(signal);
       log.finish();
     } finally {
       log.stop();

@@ -80,7 +80,6 @@ const PASSING =
   /^(TRYAGAIN|UNKNOWN|CLUSTERDOWN|NOREPLICAS|LOADING|MOVED|READONLY|MISCONF|BUSY|FEEDMARK|OOM the data has reached|ERR max number of clients)\b/;
 const TOO_LARGE =
   /^(OOM|ERR Protocol error: too big request|ERR a command, transaction or script publishes)/;
-const NO_RELEASE = /^ERR unknown subcommand 'RELEASE'\. Try FEED|^NOPERM .*'feed\|release'/;
 const ANSWER_MS = 5000;
 const PAUSE_MS_MIN = 20;
 const PAUSE_MS_MAX = 1000;
@@ -255,7 +254,6 @@ export class Feed {
         this.#disconnect();
         if (isPassing(error)) await this.#pause((error as Error).message);
         else if (`${error}`.includes("ERR no such feed")) this.#fail(this.#lossOf(""));
-        else if (NO_RELEASE.test((error as Error).message)) this.#passRelease();
         else if (isOpen) this.#narrow(error as FeedRefusal);
         else this.#fail(error as FeedRefusal);
       }
@@ -384,14 +382,6 @@ export class Feed {
     const troubleMs = clock.monotonicMs() - this.#troubleSinceMs;
     if (troubleMs >= patienceMs) this.#fail(new Error(problem));
     else await this.#closed.waitAtMost(clock, Math.min(PAUSE_MS_MIN + troubleMs / 2, PAUSE_MS_MAX));
-  }
-
-  /** dkv 0.7 has no FEED RELEASE, and takes imports all the same. */
-  #passRelease(): void {
-    this.#options.warn?.(
-      "the target refuses FEED RELEASE, so JSON commands of Redis 8 may leave other data there: upgrade it, and give its user +feed",
-    );
-    this.#commit(1);
   }
 
   /** Returns true if the first batch can be sent again, since the cause of the refusal is left out. */

@@ -131,14 +131,18 @@ export function formatOfEntries(entries: IndexCatalog): number {
   return hasRules ? SEARCH_RULES_FORMAT : SEARCH_FORMAT;
 }
 
-/** Returns the commands that make all indexes and aliases. */
-export function commandsOf(catalog: IndexCatalog): string[][] {
-  return [
-    ...definitionsOf(catalog).map(({ name, source }) => ["FT.CREATE", name, ...source]),
-    ...catalog.flatMap(({ name, target }) =>
-      target === undefined ? [] : [["FT.ALIASADD", name, target]],
+/** Returns each index with its aliases, and the arguments of FT.CREATE after its name. */
+export function creationsOf(catalog: IndexCatalog) {
+  return definitionsOf(catalog).map(({ name, source }) => ({
+    name,
+    // The documents are there before such a copy of the index.
+    words: source.filter(
+      (word, at) =>
+        !/^skipinitialscan$/i.test(word) ||
+        source.slice(0, at).some((each) => /^schema$/i.test(each)),
     ),
-  ];
+    aliases: catalog.filter(({ target }) => target === name).map((alias) => alias.name),
+  }));
 }
 
 /** `name` may be an alias. */

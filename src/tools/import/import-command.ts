@@ -34,6 +34,7 @@ import { importFiles } from "./from-files.ts";
 import { importFromServer } from "./from-server.ts";
 import { ImportCounts, type ImportRequest } from "./import-request.ts";
 import { importSummary } from "./import-summary.ts";
+import { awaitIndexes } from "./index-wait.ts";
 import { endImports } from "./recorded-feeds.ts";
 import { importByScan } from "./scan/from-scan.ts";
 
@@ -239,6 +240,9 @@ async function runImport(
   });
   try {
     await way(request);
+    // The signal of a cut-over does not end the wait.
+    const isCutOver = stop.signal.aborted;
+    if (!isDryRun) await awaitIndexes(request, () => stop.signal.aborted && !isCutOver);
   } catch (error) {
     await deleteTemporaryKeys(request);
     if (!(error instanceof ObstacleError)) throw error;

@@ -34,7 +34,7 @@ import type { TargetFacts } from "./target-facts.ts";
 import { StreamOutline, temporaryKey, valueCommands } from "./value-commands.ts";
 
 export function indexNote({ name }: RdbIndex): string {
-  return `search index ${shownKey(Buffer.from(name, "latin1"))}: complete when FT.INFO shows indexing 0`;
+  return `search index ${shownKey(Buffer.from(name, "latin1"))}`;
 }
 
 /** The part of ImportTarget that a copy uses. */

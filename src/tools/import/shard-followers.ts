@@ -101,7 +101,7 @@ export class ShardFollowers {
     if (this.#isLoading) for (const target of this.#parts.targets) target.close();
   }
 
-  /** Applies all that the source has now, and then ends. */
+  /** Applies all that the source has now, and then ends. Rejects if the source may have more. */
   async catchUp(): Promise<void> {
     await Promise.all(this.#followers.map((follower, shard) => this.#catchUp(follower, shard)));
   }
@@ -210,8 +210,7 @@ export class ShardFollowers {
   }
 
   async #catchUp(follower: Follower, shard: number): Promise<void> {
-    const { source, request } = this.#parts;
-    const { notes } = request.counts;
+    const { source } = this.#parts;
     let goal = await source.offsetOf(shard);
     while (goal !== undefined && !this.#hasEnded) {
       const { state, appliedOffset } = follower.status;
@@ -220,10 +219,18 @@ export class ShardFollowers {
       if (state !== "following") goal = await source.offsetOf(shard);
     }
     const name = this.#nameOf(shard);
+    const refusal = (problem: string, hint: string) =>
+      new ToolError(`${name} ${problem}`, { hint, exitCode: EXIT_FAILED });
     if (goal === undefined)
-      notes.add(`warning: ${name} does not answer. Its last writes may be missing.`);
-    else if (((await source.offsetOf(shard)) ?? goal) - goal > IDLE_BYTES_MAX)
-      notes.add(`warning: ${name} still takes writes. Those from now on are missing.`);
+      throw refusal(
+        "does not answer, so its last writes may be missing",
+        "If it is gone for good, --end keeps what has arrived.",
+      );
+    if (((await source.offsetOf(shard)) ?? goal) - goal > IDLE_BYTES_MAX)
+      throw refusal(
+        "still takes writes",
+        "Stop them; CLIENT PAUSE with WRITE also stops its expiries.",
+      );
     follower.finish();
   }
 

@@ -1,11 +1,11 @@
 /** What the follower of one shard of the source writes to: it decides about a full copy, loads it, and passes the commands on. */
 import type { CommandBatch } from "../../migration/psync/batch.ts";
 import type { FollowTarget, SourceCopy } from "../../migration/psync/follower.ts";
-import { isReplicationId, parseMark } from "../../migration/psync/mark.ts";
 import { RdbError, releaseOf } from "../../rdb/rdb-file.ts";
 import { EXIT_FAILED, ToolError } from "../tool-error.ts";
 import { ImportPass } from "./import-pass.ts";
 import type { ImportRequest } from "./import-request.ts";
+import { awaitIndexes } from "./index-wait.ts";
 import { RdbCopy } from "./rdb-copy.ts";
 import type { ImportTarget } from "./target.ts";
 import { askTarget, type TargetFacts } from "./target-facts.ts";
@@ -39,9 +39,7 @@ export class ShardImport implements FollowTarget {
   }
 
   expectCopy(): Promise<void> {
-    const hasFollowed = this.#marks.every((mark) => isReplicationId(parseMark(mark)?.id ?? ""));
-    if (!this.#parts.request.isReplacing || !this.#hasWritten || !hasFollowed)
-      return Promise.resolve();
+    if (!this.#parts.request.isReplacing || !this.#hasWritten) return Promise.resolve();
     return Promise.reject(
       stop(
         "the source cannot continue, and with --replace its former keys cannot be told from the target's others",
@@ -92,6 +90,8 @@ export class ShardImport implements FollowTarget {
       await ImportPass.run(request, "copying", bytes, (pass) => copy.write(target, pass));
       if (request.isFollowing) await target.tellRelease(releaseOf(file));
       await target.begin(mark);
+      // The target serves reads before the cut-over, which then need not wait.
+      if (request.isFollowing) await awaitIndexes(request, () => signal.aborted);
     } finally {
       file.close();
     }
@@ -99,12 +99,8 @@ export class ShardImport implements FollowTarget {
 
   async #deleteFormerKeys(target: ImportTarget, isCopyEmpty: boolean): Promise<void> {
     const { request, isOfCluster } = this.#parts;
-    if (request.isReplacing) {
-      request.counts.notes.add(
-        "warning: an earlier copy had broken off. Keys that the source has deleted since then are still in the target.",
-      );
-      return;
-    }
+    // An earlier copy may have begun to write since this one was announced.
+    await this.expectCopy();
     const hasKeys = async () =>
       isOfCluster ? await target.hasKeysOfShard() : (await askTarget(request)).keyCount > 0;
     if (isCopyEmpty && (await hasKeys()))

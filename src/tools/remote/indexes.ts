@@ -117,6 +117,21 @@ export async function indexOfAlias(node: NodeLink, alias: string): Promise<strin
   return mapOf<string>(await ask(node, "FT.INFO", alias)).get("index_name");
 }
 
+/** Returns the finished share of each index that is being built. Throws ToolError. */
+export async function indexProgress(node: NodeLink): Promise<number[]> {
+  const names = await ask(node, "FT._LIST");
+  if (names instanceof Error && !isUnknownCommand(names)) throw node.failure(["FT._LIST"], names);
+  const shares: number[] = [];
+  for (const name of itemsOf(names).map(String)) {
+    const reply = await ask(node, "FT.INFO", name);
+    if (reply instanceof Error && !NO_INDEX.test(reply.message))
+      throw node.failure(["FT.INFO"], reply);
+    const info = mapOf(reply);
+    if (Number(info.get("indexing")) > 0) shares.push(Number(info.get("percent_indexed")));
+  }
+  return shares;
+}
+
 /** Returns none for a server without search, and the error if the node does not show them. Throws ServerAway. */
 export async function indexesOf(node: NodeLink): Promise<RemoteIndex[] | Error> {
   const names = await ask(node, "FT._LIST");

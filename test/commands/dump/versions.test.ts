@@ -3,6 +3,7 @@ import { afterAll, beforeAll, expect, test } from "bun:test";
 import { type ExportOptions, exportRdb } from "../../../src/migration/export/rdb-export.ts";
 import { type RdbFeature, REDIS_70 } from "../../../src/rdb/rdb-dialects.ts";
 import { LoadingServer } from "../../migration/load/loading-server.ts";
+import { until } from "../../support/dkv-cluster.ts";
 
 const READ = "XADD k 1-0 f v; XGROUP CREATE k g 0; XREADGROUP GROUP g c STREAMS k >";
 const STREAM = "XINFO STREAM k FULL";
@@ -91,4 +92,12 @@ for (const [script, shown, version, feature] of VALUES) {
 test("a consumer that is made at 7.0 has one time, so Redis 7.0 takes its stream", async () => {
   const script = `FLUSHALL; ${READ}; XGROUP CREATECONSUMER k g idle; DUMP k`;
   expect(versionOf(await at("7.0", script))).toBe(10);
+});
+
+test("an export brings search indexes and their aliases to another dkv", async () => {
+  await run("FLUSHALL; SELECT 0; FT.CREATE i\xff SKIPINITIALSCAN SCHEMA t TAG; FT.ALIASADD a i\xff; HSET d t x");
+  const file = await exported();
+  await run("FLUSHALL");
+  await dkv.load(file);
+  await until("it is found", async () => `${await run("FT.SEARCH a @t:{x} NOCONTENT")}` === "1,d");
 });

@@ -90,6 +90,16 @@ test("nothing expires while an AOF is replayed, and each file begins in database
   await again.stop();
 });
 
+test("a start serves when its indexes are complete", async () => {
+  const documents = Array.from({ length: 3000 }, (_, at) => `HSET d:${at} t word`);
+  const aof = commands(...documents, "FT.CREATE i SCHEMA t TEXT");
+  const node = await beside({ "appendonly.aof": aof }).start();
+  const client = await RawConnection.open(node.port);
+  expect(await askValue(client, "FT.SEARCH", "i", "word", "LIMIT", "0", "0")).toEqual([3000]);
+  client.close();
+  await node.stop();
+});
+
 test("only the last file may be torn, and only with aof-load-truncated", async () => {
   const whole = Buffer.concat([RDB, commands("SET a 1")]);
   const torn = { "appendonly.aof": Buffer.concat([whole, commands("MULTI", "SET a 2")]) };

@@ -262,8 +262,8 @@ test("opcode 243 is a module's data beside a key in Redis, and an import of slot
   );
   await dkv.load(ofRedis, { skipped: ["modules"] });
   expect(await dkv.ask("PEXPIRETIME", "k")).toBe(LATER_MS);
-  const { report } = await dkv.load(rdbOf("VALKEY080", [243, string("job"), 1, 5, 9], text("k")));
-  expect([report.keys, report.warningCount]).toEqual([1, 1]);
+  const ofValkey = rdbOf("VALKEY080", [243, string("job"), 1, 5, 9], text("k"));
+  await expect(dkv.load(ofValkey)).rejects.toThrow("only some of their keys");
 });
 
 test("RESTORE names what dkv cannot hold, and judges a later version by its type", async () => {

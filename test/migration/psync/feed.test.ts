@@ -237,13 +237,9 @@ test.each([[[]], [["AUTH", "pw"]]])(
   },
 );
 
-test("a feed warns and continues if the writer has no FEED RELEASE", async () => {
-  const writer = new ModelWriter();
-  const warnings: string[] = [];
-  const feed = feedOf(writer, { warn: (text) => warnings.push(text) });
+test("a feed fails if the writer refuses FEED RELEASE", async () => {
+  const feed = feedOf(new ModelWriter());
   await feed.open();
-  await feed.tellRelease("8.0.0");
-  await applyAll(feed, [[["SET", "a"]]], 100);
+  await expect(feed.tellRelease("8.0.0")).rejects.toThrow("RELEASE");
   feed.close();
-  expect([writer.units.flat(), warnings]).toEqual([["a"], [expect.stringContaining("upgrade")]]);
 });

@@ -139,6 +139,14 @@ describe.skipIf(!HAS_REDIS)("import --scan", () => {
     expect(await ask(target, 1, "KEYS", "*")).toEqual(["own"]);
   });
 
+  test("with --replace, a new start is refused, since it could not find deleted keys", async () => {
+    await ask(source, 0, "SET", "k", "v");
+    const first = scan("--follow", "--replace");
+    await first.says(FOLLOWING);
+    await first.result("SIGTERM");
+    expect(await scan("--follow", "--replace").result()).toMatch(/^1: .*may have deleted keys/s);
+  });
+
   test("a new start deletes what the source has deleted, but not for an empty source", async () => {
     await ask(source, 0, "MSET", "a", "1", "b", "2");
     await ask(source, 0, "FUNCTION", "LOAD", "REPLACE", LIBRARY);

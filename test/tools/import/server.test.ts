@@ -88,6 +88,21 @@ test("Ctrl-C waits for the writes that a lost link has not brought", async () =>
   expect(await atTarget("GET last")).toEqual(["1"]);
 });
 
+test.each([[[]], [["--scan"]]])("a cut-over fails while the source takes writes: %j", async (way) => {
+  const tool = start("--follow", ...way);
+  await tool.says("To cut over");
+  // Each question of the tool then meets new writes.
+  const load = Bun.spawn(["redis-benchmark", "-p", `${redis.port}`, "-l", "-c", "4", "INCR", "n"], { stdout: "ignore" });
+  try {
+    await until("writes arrive", async () => (await atTarget("EXISTS n"))[0] === 1);
+    expect(await tool.result("SIGINT")).toMatch(/^1: .*still (takes writes|change).*continues it/s);
+  } finally {
+    load.kill();
+    await load.exited;
+  }
+  expect(`${await atTarget("SET n 0")}`).toStartWith("-READONLY");
+});
+
 test("Ctrl-C before the copy has arrived is no cut-over", async () => {
   await atSource("CONFIG SET repl-diskless-sync yes repl-diskless-sync-delay 600");
   try {

@@ -7,13 +7,15 @@
  */
 
 import { sleep } from "../../../base/clock.ts";
+import { compareVersions } from "../../../base/record/formats.ts";
 import type { ClientOptions, ServerAddress } from "../../client/resp-client.ts";
 import type { SourceServer } from "../../client/source-options.ts";
 import { ServerAway } from "../../remote/node-link.ts";
 import { Pace } from "../../remote/pace.ts";
-import { RemoteKeyspace, refuseSame } from "../../remote/remote-keyspace.ts";
+import { infoOf, RemoteKeyspace, refuseSame } from "../../remote/remote-keyspace.ts";
 import { EXIT_FAILED, ToolError } from "../../tool-error.ts";
 import type { ImportRequest } from "../import-request.ts";
+import { awaitIndexes } from "../index-wait.ts";
 import type { CommandSink } from "../rdb-copy.ts";
 import {
   checkSources,
@@ -61,6 +63,18 @@ async function openFirst(addresses: readonly ServerAddress[], options: ClientOpt
     }
   }
   throw new ServerAway(cause!.message, { hint: cause!.hint, cause });
+}
+
+/** Their DUMP leaves out parts of hashes and streams. */
+async function refuseLossyDumps({ nodes }: RemoteKeyspace): Promise<void> {
+  for (const node of nodes) {
+    const version = (await infoOf(node, "server")).get("dkv_version");
+    if (version !== undefined && compareVersions(version, "0.15.0") < 0)
+      throw new ToolError(`${node.name} is dkv ${version}, whose DUMP drops parts of values`, {
+        hint: "Upgrade it first, or import a file of dkv export.",
+        exitCode: EXIT_FAILED,
+      });
+  }
 }
 
 class ScanImport {
@@ -175,6 +189,7 @@ class ScanImport {
         await session.subscribe();
         await session.pass(isResumed || attempt > 0);
         await this.#sink.flush();
+        await awaitIndexes(this.#request, () => this.#stop !== undefined);
         this.#isCopied = true;
         this.say(
           "all keys are copied; following. To cut over, stop the source's writes and press Ctrl-C",
@@ -202,10 +217,11 @@ export async function importByScan(
   flags: ScanFlags,
   request: ImportRequest,
 ): Promise<void> {
-  const { isFollowing, isReplacing, isDryRun, environment, counts } = request;
+  const { isFollowing, isReplacing, isDryRun, environment } = request;
   const source = await RemoteKeyspace.open(server.address, server.options);
   let target: ImportTarget | undefined;
   try {
+    await refuseLossyDumps(source);
     const name = sourceName(server, flags.match, request);
     const facts = await askTarget(request);
     const sets = await TargetSets.find(request.addresses, request.connection);
@@ -229,8 +245,11 @@ export async function importByScan(
     if (!isDryRun) await checkSources(request, [name], sets);
     const isResumed = target?.marks.some((mark) => mark !== "") === true;
     if (isResumed && isFollowing && isReplacing)
-      counts.notes.add(
-        "warning: keys and libraries that the source deleted while the tool was not running are still in the target: see dkv verify.",
+      throw new ToolError(
+        "the source may have deleted keys meanwhile, and with --replace its former keys cannot be told from the target's others",
+        {
+          hint: "End this import with --end, delete the source's keys from the target, and import again.",
+        },
       );
     const sink = target ?? NO_SINK;
     await new ScanImport(server, flags, request, { facts, sink }).run(source, isResumed);

@@ -28,12 +28,11 @@ export class IndexCopier {
 
   /** Returns the indexes to copy; undefined if the source does not show them. Throws ObstacleError. */
   async check(source: RemoteKeyspace): Promise<RemoteIndex[] | undefined> {
-    const { obstacles, environment, counts } = this.#request;
+    const { obstacles, environment } = this.#request;
     const all = await indexesOf(source.nodes[0]!);
     if (all instanceof Error) {
-      counts.notes.add(
-        `warning: search indexes were not copied: allow FT._LIST and FT.INFO at the source, which answers ${all.message}`,
-      );
+      const reason = `the source may have search indexes, but its user needs FT._LIST and FT.INFO: ${all.message}`;
+      this.#meet({ kind: "indexes", reason });
       return undefined;
     }
     const indexes: RemoteIndex[] = [];

@@ -139,9 +139,8 @@ export class ScanSession {
     line.clear();
   }
 
-  /** Copies what is left. REQUIRES: the source's clients have stopped writing; otherwise it warns. */
+  /** Copies what is left. Throws ToolError if the source's clients still write. */
   async cutOver(): Promise<void> {
-    const { request } = this.#parts;
     const reports = this.#reports;
     await reports.catchUp();
     if (!(await this.#passIfNeeded(reports.lossReason ?? reports.doubt))) await this.#copyStreams();
@@ -152,9 +151,10 @@ export class ScanSession {
       await reports.catchUp();
       if (reports.count === 0 && reports.lossReason === undefined) return;
     }
-    request.counts.notes.add(
-      "warning: keys of the source were still changing at the end. Unless they only expired, those changes are missing: see dkv verify.",
-    );
+    throw new ToolError("keys of the source still change", {
+      hint: "Stop its writes; CLIENT PAUSE with WRITE also stops its expiries.",
+      exitCode: EXIT_FAILED,
+    });
   }
 
   /** Erases the progress from a terminal, before other output. */
