@@ -119,12 +119,12 @@ async function openHttpPort(options: HttpPortOptions): Promise<HttpPort | undefi
 }
 
 /** `stop` is called once; who asks again later does not want to wait. What asks for it, besides signals. */
-function onStopRequest(clock: Clock, stop: () => void): () => void {
+function onStopRequest(clock: Clock, stop: (signal?: string) => void): () => void {
   let sinceMs = 0;
-  const request = (): void => {
+  const request = (signal?: string): void => {
     if (sinceMs === 0) {
       sinceMs = clock.monotonicMs();
-      stop();
+      stop(signal);
     } else if (clock.monotonicMs() - sinceMs > SECOND_SIGNAL_AFTER_MS) process.exit(EXIT_FAILURE);
   };
   process.on("SIGTERM", request);
@@ -231,10 +231,12 @@ async function serve(
     if (restarting === "without data") giveUpData(fileSystem, directory);
     lock?.release();
     log.info({}, "stopped");
-    if (isEnding) process.exit(0);
+    if (isEnding) process.exit(node?.server.context.saves.hasLastFailed ? EXIT_FAILURE : 0);
     restartProgram();
   };
-  const requestStop = onStopRequest(clock, () => {
+  const requestStop = onStopRequest(clock, (signal) => {
+    const directive = signal === "SIGINT" ? "shutdown-on-sigint" : "shutdown-on-sigterm";
+    node?.server.context.saves.planStop(config.get(directive));
     isEnding = true;
     tellManager("STOPPING=1");
     if (restarting === undefined) stop().catch(onFatal);

@@ -3,7 +3,7 @@ import * as path from "node:path";
 import { fileURLToPath } from "node:url";
 import { formatDuration, parseDuration } from "../base/text/duration.ts";
 import { fixed, settable } from "./directive.ts";
-import { choice, type Kind, type Parsed, single, text } from "./kinds.ts";
+import { choice, choices, type Kind, type Parsed, saveRules, single, text } from "./kinds.ts";
 
 const S3_ADDRESS = /^s3:\/\/([a-z0-9][\w.-]{1,254})(\/.*)?$/i;
 
@@ -120,6 +120,8 @@ function parseRate(given: string): Parsed<number> {
 
 const formatKeep = (ms: number) => (Number.isFinite(ms) ? formatDuration(ms) : "forever");
 
+const SHUTDOWN_WORDS = choices("default", "save", "nosave", "now", "force");
+
 export const BACKUP = {
   "backup-to": fixed("backup", single("path or s3://bucket/prefix", parseAddress, String), {
     default: "",
@@ -179,6 +181,18 @@ export const BACKUP = {
   }),
   "bgsave-rdb": settable("backup", choice("auto", "yes", "no"), {
     default: "auto",
-    help: "Whether BGSAVE and SAVE also export `dbfilename`, for jobs that copy that file. `auto`: yes in a directory that was imported from Redis.",
+    help: "Whether SAVE, BGSAVE and the rules of `save` write `dbfilename`. `auto`: yes, but with `backup-to` only if there are rules or such a file.",
+  }),
+  save: settable("backup", saveRules(), {
+    default: "",
+    help: "Writes `dbfilename` after so many seconds with so many changes, and at a stop. These saves take at most a tenth of the time. Empty: no rule.",
+  }),
+  "shutdown-on-sigterm": settable("backup", SHUTDOWN_WORDS, {
+    default: "default",
+    help: "Whether a stop by SIGTERM writes `dbfilename`. `default`: if `save` has a rule. `now` and `force` change nothing.",
+  }),
+  "shutdown-on-sigint": settable("backup", SHUTDOWN_WORDS, {
+    default: "default",
+    help: "The same for SIGINT.",
   }),
 };

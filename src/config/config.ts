@@ -421,7 +421,10 @@ export class Config {
   #plan(name: string, value: string, planned: Map<Slot, unknown>): string | undefined {
     const slot = this.#slotOf(name);
     if (slot !== undefined) {
-      const parsed = parseArguments(slot.entry, [value], planned.get(slot) ?? slot.value);
+      const previous = slot.entry.kind.isReplacedBySet
+        ? undefined
+        : (planned.get(slot) ?? slot.value);
+      const parsed = parseArguments(slot.entry, [value], previous);
       if ("error" in parsed) return parsed.error;
       planned.set(slot, parsed.value);
     }

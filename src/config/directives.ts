@@ -156,11 +156,11 @@ const DATA = {
 const IMPORT = {
   appendonly: settable("import", yesNo(), {
     default: "no",
-    help: "Chooses what the first start imports if Redis has left both an AOF (yes) and an RDB file (no). It has to be given then. dkv's own log is always written.",
+    help: "Chooses what the first start imports if Redis has left both an AOF (yes) and an RDB file (no). It has to be given then. With yes, each save also renews an AOF that Redis has left. dkv's own log is always written.",
   }),
   dbfilename: fixed("import", words("name"), {
     default: "dump.rdb",
-    help: "Redis's RDB file in `dir`, which the first start imports. Empty: none.",
+    help: "Redis's RDB file in `dir`, which the first start imports, and a save replaces. Empty: none.",
   }),
   appenddirname: fixed("import", words("name"), {
     default: "appendonlydir",

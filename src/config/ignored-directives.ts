@@ -23,7 +23,7 @@ const HARMLESS: Readonly<Record<string, string>> = {
   "they choose when and how Redis writes its files, and dkv logs every write": `
     aof-disable-auto-gc aof-rewrite-incremental-fsync aof-timestamp-enabled aof-use-rdb-preamble auto-aof-rewrite-min-size
     auto-aof-rewrite-percentage no-appendfsync-on-rewrite rdb-del-sync-files rdb-key-save-delay rdb-save-incremental-fsync
-    rdbcompression save shutdown-on-sigint shutdown-on-sigterm shutdown-timeout stop-writes-on-bgsave-error`,
+    rdbcompression shutdown-timeout stop-writes-on-bgsave-error`,
   "they pace a load or choose its checks, and dkv always checks what it loads": `
     key-load-delay loading-process-events-interval-bytes rdb-version-check rdbchecksum sanitize-dump-payload`,
   "they tune the replication between Redis's servers, and dkv has its own": `

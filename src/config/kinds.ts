@@ -13,6 +13,8 @@ export interface Kind<T> {
   readonly label: string;
   /** Several arguments, or one that is split at its spaces. */
   readonly isList: boolean;
+  /** Its lines add up, but CONFIG SET replaces them all. */
+  readonly isReplacedBySet?: boolean;
   /** `previous`: the value so far, for directives that may be given more than once. */
   parse(args: readonly string[], previous: T | undefined): Parsed<T>;
   format(value: T): string;
@@ -259,6 +261,31 @@ export function percentiles(): Kind<readonly number[]> {
       };
     },
     format: (value) => value.join(" "),
+  };
+}
+
+export interface SaveRule {
+  readonly seconds: number;
+  readonly changes: number;
+}
+
+/** Pairs of `<seconds> <changes>`. An empty line drops the pairs before it. */
+export function saveRules(): Kind<readonly SaveRule[]> {
+  return {
+    label: "seconds, changes; repeated",
+    isList: true,
+    isReplacedBySet: true,
+    parse(args, previous = []) {
+      const numbers = unpack(args).map((word) => (/^\d{1,15}$/.test(word) ? Number(word) : -1));
+      if (numbers.length === 0) return { value: [] };
+      const rules = numbers.flatMap((seconds, at) =>
+        at % 2 === 0 ? { seconds, changes: numbers[at + 1] ?? -1 } : [],
+      );
+      if (rules.some(({ seconds, changes }) => seconds < 1 || changes < 0))
+        return { error: "Invalid save parameters" };
+      return { value: [...previous, ...rules] };
+    },
+    format: (value) => value.map(({ seconds, changes }) => `${seconds} ${changes}`).join(" "),
   };
 }
 

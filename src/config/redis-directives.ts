@@ -104,10 +104,7 @@ propagation-error-behavior ignore
 repl-diskless-load disabled
 replica-announce-ip
 sanitize-dump-payload no
-save 3600 1 300 100 60 10000
 server_cpulist
-shutdown-on-sigint default
-shutdown-on-sigterm default
 syslog-facility local0
 syslog-ident redis
 tls-ciphersuites

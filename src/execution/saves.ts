@@ -1,6 +1,6 @@
 /**
- * The work behind SAVE and BGSAVE on a server that has something to save to: an RDB file (`bgsave-rdb`), a repository (`backup-to`),
- * or both.
+ * The work behind SAVE, BGSAVE and the rules of `save`. It goes to an RDB file, to a repository (`backup-to`), or to both. A rule
+ * and a stop write only the file.
  *
  *     request ─► all writes so far are committed and synced ─┬─► the file
  *                                                            └─► the repository
@@ -10,11 +10,25 @@
  */
 import { type Clock, sleep } from "../base/clock.ts";
 import type { Logger } from "../base/logger.ts";
+import { FIRST_SEQUENCE } from "../base/record/record.ts";
+import type { Config } from "../config/config.ts";
+import type { SaveRule } from "../config/kinds.ts";
 import type { Store } from "../store/store.ts";
+import type { ClusterContext } from "./cluster-context.ts";
 import type { Statistics } from "./statistics/statistics.ts";
 
 const POLL_MS = 5;
 const SETTLE_MS_MAX = 30_000;
+const LAST_SETTLE_MS_MAX = 2000;
+/** After a save, the rules rest so many times as long as it took. */
+const REST_FACTOR = 9;
+const RETRY_MS = 5000;
+/** Redis's default rules. `appendonly yes` asks for them if there are no others, since it wants its AOF current. */
+const AOF_RULES: readonly SaveRule[] = [
+  { seconds: 3600, changes: 1 },
+  { seconds: 300, changes: 100 },
+  { seconds: 60, changes: 10_000 },
+];
 const STOPPING = "the server stops";
 
 interface SavingServer {
@@ -22,15 +36,34 @@ interface SavingServer {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly statistics: Statistics;
+  readonly config: Config;
+  readonly startedMs: number;
+  readonly loading: object | undefined;
+  readonly cluster: ClusterContext | undefined;
+}
+
+/** The RDB file as it is on the disk. */
+export interface SavedFile {
+  readonly savedMs: number;
+  /** The log's next sequence in it; undefined if it is not known. */
+  readonly sequence: number | undefined;
+  /** Whether a save also renews an AOF of Redis. */
+  readonly hasAof: boolean;
+}
+
+export interface DumpWish {
+  /** Whether the server stops, so that it can ask no other node. */
+  readonly isLast: boolean;
+  /** Once it returns false, the write fails soon. */
+  isWanted(): boolean;
 }
 
 /** Implemented by migration/export/dump-file.ts. */
 export interface DumpWriter<Server> {
-  readonly isOn: boolean;
+  /** Returns undefined if there is no file. */
+  inspect(): SavedFile | undefined;
   /** Resolves with the reason of a failure. Never rejects. */
-  write(server: Server): Promise<string | undefined>;
-  /** Makes a write that runs fail soon. */
-  stop(): void;
+  write(server: Server, wish: DumpWish): Promise<string | undefined>;
 }
 
 /** The backup of this server or replica set. Times are in milliseconds since the epoch, and 0 if there is none. */
@@ -87,6 +120,7 @@ export interface SaveRequest {
   readonly kind?: SaveKind;
   /** A replica asks for the repository's part of its own save. */
   readonly isForReplica?: boolean;
+  readonly isByRule?: boolean;
   /** The transaction that asks. It may run several times. */
   readonly transaction?: object | undefined;
 }
@@ -94,11 +128,26 @@ export interface SaveRequest {
 /** The figures of INFO persistence. */
 export interface SaveState {
   readonly lastSaveMs: number;
-  readonly unsavedFrames: number;
-  readonly hasFailed: boolean;
+  /** The records that the file lacks; without a file, the frames that are not archived or synced. */
+  readonly changeCount: number;
+  /** Empty if the last save has succeeded. */
+  readonly error: string;
   /** −1 if there is none. */
   readonly lastSeconds: number;
   readonly runningSeconds: number;
+}
+
+/** Any other node has no data, or a part of its set's. */
+function isMember({ id, topology }: ClusterContext): boolean {
+  return topology.value.layout.sets.some(({ members }) =>
+    members.some(({ nodeId }) => nodeId === id),
+  );
+}
+
+function unarchivedFrames(report: BackupReport, { log }: Store): number {
+  // The backup of an idle server lacks some frames that only tell the time.
+  const isIdle = report.pendingBytes === 0 && report.restorableMs > 0 && report.error === "";
+  return isIdle ? 0 : Math.max(0, log.newestIndex - report.archivedIndex);
 }
 
 class Save {
@@ -106,6 +155,7 @@ class Save {
   isInBackground = false;
   kind: SaveKind = "log";
   wantsFile = false;
+  wantsBackup = false;
   transaction: object | undefined = undefined;
   startedMs = 0;
 }
@@ -118,21 +168,62 @@ export class Saves<Server extends SavingServer> {
   #next: Save | undefined = undefined;
   #isStopping = false;
   #lastSeconds = -1;
-  /** The newest frame of the file; before the first file, that of the start. */
-  #dumpedIndex: number;
-  #hasDumpFailed = false;
+  #file: SavedFile | undefined;
+  #fileError = "";
+  /** On the monotonic clock: the end of the last write of the file, and the time before which no rule begins another. */
+  #writtenMs: number | undefined = undefined;
+  #restEndMs = 0;
+  #stopWords: readonly string[] | undefined = undefined;
+  /** Whether the file of a stop was not written. */
+  hasLastFailed = false;
   /** Of the last save to the repository. */
   #backupFailure: { readonly reason: string; readonly wallMs: number } | undefined = undefined;
 
-  constructor(server: () => Server, dump: DumpWriter<Server> | undefined, newestIndex: number) {
+  constructor(server: () => Server, dump: DumpWriter<Server> | undefined) {
     this.#server = server;
     this.#dump = dump;
-    this.#dumpedIndex = newestIndex;
+    this.#file = dump?.inspect();
   }
 
   /** If false, SAVE and BGSAVE only sync the log. */
   get isOn(): boolean {
-    return this.backup !== undefined || this.#dump?.isOn === true;
+    return this.backup !== undefined || this.#writesFile;
+  }
+
+  /** Whether BGREWRITEAOF is a save. */
+  get renewsAof(): boolean {
+    return this.#writesFile && this.#file?.hasAof === true;
+  }
+
+  get #writesFile(): boolean {
+    if (this.#dump === undefined) return false;
+    const { config } = this.#server();
+    const choice = config.get("bgsave-rdb");
+    if (choice !== "auto") return choice === "yes";
+    if (config.get("dbfilename").length === 0) return false;
+    return this.backup === undefined || this.#file !== undefined || config.get("save").length > 0;
+  }
+
+  get #rules(): readonly SaveRule[] {
+    const given = this.#writesFile ? this.#server().config.get("save") : [];
+    return given.length === 0 && this.renewsAof ? AOF_RULES : given;
+  }
+
+  /** The records that the file lacks. A node that has stepped down may also have fewer than its file. */
+  get #changeCount(): number {
+    const { nextSequence } = this.#server().store.log;
+    const file = this.#file;
+    if (file === undefined) return nextSequence - FIRST_SEQUENCE;
+    return file.sequence === undefined ? nextSequence : Math.abs(nextSequence - file.sequence);
+  }
+
+  /** True while the keys are only a part of a copy, or wait for one. A file of them must not replace a whole one. */
+  get #isLoading(): boolean {
+    const { loading, store } = this.#server();
+    const { isLoading, isReadOnly } = store.feeds.sources;
+    return (
+      loading !== undefined || isLoading || (isReadOnly && store.keyspace.approximateSize === 0)
+    );
   }
 
   get isRunning(): boolean {
@@ -146,6 +237,11 @@ export class Saves<Server extends SavingServer> {
     return error || (failure !== undefined && failure.wallMs >= restorableMs ? failure.reason : "");
   }
 
+  /** A job must not take the end of a rule's save, which has begun earlier, for that of its BGSAVE. */
+  get isRunningByRule(): boolean {
+    return this.#running?.wantsBackup === false;
+  }
+
   /** Whether a BGSAVE runs, and is not that of `transaction`. */
   isBusyFor(transaction: object | undefined): boolean {
     const running = this.#running;
@@ -155,23 +251,39 @@ export class Saves<Server extends SavingServer> {
 
   get state(): SaveState {
     const { statistics, store, clock } = this.#server();
-    const hasFile = this.#dump?.isOn === true;
+    const hasFile = this.#writesFile;
     const report = hasFile ? undefined : this.backup?.report;
-    // The backup of an idle server lacks some frames that only tell the time.
-    const isIdle = report?.pendingBytes === 0 && report.restorableMs > 0 && report.error === "";
-    const savedIndex = isIdle ? Infinity : (report?.archivedIndex ?? this.#dumpedIndex);
     const startedMs = this.#running?.startedMs;
-    const isOn = hasFile || report !== undefined;
+    const fileMs = hasFile && this.#writtenMs === undefined ? this.#file?.savedMs : undefined;
+    const withoutFile =
+      report === undefined ? store.statistics.log.unsyncedFrames : unarchivedFrames(report, store);
     return {
-      lastSaveMs: report?.restorableMs ?? statistics.lastSaveMs,
-      unsavedFrames: isOn
-        ? Math.max(0, store.log.newestIndex - savedIndex)
-        : store.statistics.log.unsyncedFrames,
-      hasFailed: (hasFile && this.#hasDumpFailed) || this.backupError !== "",
+      lastSaveMs: report?.restorableMs ?? fileMs ?? statistics.lastSaveMs,
+      changeCount: hasFile ? this.#changeCount : withoutFile,
+      error: (hasFile ? this.#fileError : "") || this.backupError,
       lastSeconds: Math.max(this.#lastSeconds, statistics.saves === 0 ? -1 : 0),
       runningSeconds:
         startedMs === undefined ? -1 : Math.floor((clock.monotonicMs() - startedMs) / 1000),
     };
+  }
+
+  /** Reads the state of the file again. */
+  inspect(): void {
+    this.#file = this.#dump?.inspect();
+  }
+
+  /** Called each second. Begins a save if a rule asks for one. */
+  tick(): void {
+    const rules = this.#rules;
+    if (rules.length === 0 || this.#running !== undefined || this.#isLoading) return;
+    const { clock, startedMs } = this.#server();
+    const nowMs = clock.monotonicMs();
+    const idleMs = nowMs - (this.#writtenMs ?? startedMs);
+    const count = this.#changeCount;
+    const isDue = rules.some(
+      ({ seconds, changes }) => idleMs >= 1000 * seconds && count >= changes,
+    );
+    if (isDue && nowMs >= this.#restEndMs) void this.request({ isByRule: true });
   }
 
   /** May be called within a unit. Resolves with the reason of a failure. Never rejects. */
@@ -181,17 +293,48 @@ export class Saves<Server extends SavingServer> {
     save.isInBackground ||= request.isInBackground === true;
     save.kind = SAVE_KINDS.findLast((kind) => kind === save.kind || kind === request.kind)!;
     save.wantsFile ||= request.isForReplica !== true;
+    save.wantsBackup ||= request.isByRule !== true;
     save.transaction = request.transaction ?? save.transaction;
     if (this.#running === undefined) this.#beginNext();
     return save.done.promise;
   }
 
-  /** Resolves when no save runs. */
+  /** Takes the options of SHUTDOWN, or of `shutdown-on-sigterm`. Without this call stop() writes no file, as before a restart. */
+  planStop(words: readonly string[]): void {
+    this.#stopWords ??= words;
+  }
+
+  /** Ends a save that runs. Resolves when none does. */
   async stop(): Promise<void> {
     this.#isStopping = true;
-    this.#dump?.stop();
     this.backup?.stop();
     await (this.#next ?? this.#running)?.done.promise;
+  }
+
+  /** Writes the file of a stop, if one is due. REQUIRES: stop() has resolved, and no client writes. */
+  async saveLast(): Promise<void> {
+    const words = this.#stopWords;
+    if (words === undefined || words.includes("nosave")) return;
+    this.inspect();
+    if (!this.#writesFile || (!words.includes("save") && this.#rules.length === 0)) return;
+    const { cluster, logger } = this.#server();
+    if ((cluster !== undefined && !isMember(cluster)) || this.#isLoading) return;
+    if (this.#file !== undefined && this.#changeCount === 0) return;
+    // What a replica set does not commit now was never acknowledged.
+    const unsettled = await this.#settle(
+      () => true,
+      cluster === undefined ? SETTLE_MS_MAX : LAST_SETTLE_MS_MAX,
+    );
+    const problem = await this.#writeFile(
+      { isLast: true, isWanted: () => true },
+      cluster ? undefined : unsettled,
+    );
+    this.hasLastFailed = problem !== undefined;
+    if (problem !== undefined)
+      logger.error(
+        {},
+        `the RDB file is out of date, and all data is in dkv's own files. dkv export writes a new one. The cause: ${problem}`,
+      );
   }
 
   #beginNext(): void {
@@ -208,28 +351,33 @@ export class Saves<Server extends SavingServer> {
     });
   }
 
-  async #run({ wantsFile, kind }: Save): Promise<string | undefined> {
-    const unsettled = await this.#settle();
+  async #run({ wantsFile, wantsBackup, kind }: Save): Promise<string | undefined> {
+    const isWanted = (): boolean => !this.#isStopping;
+    const unsettled = await this.#settle(isWanted, SETTLE_MS_MAX);
     if (unsettled !== undefined) this.#server().logger.warn({}, `cannot save: ${unsettled}`);
-    const dump = wantsFile && this.#dump?.isOn === true ? this.#dump : undefined;
+    const backup = wantsBackup ? this.backup : undefined;
     const problems = await Promise.all([
-      dump && this.#writeFile(dump, unsettled),
-      this.backup && this.#archive(this.backup, kind, unsettled),
+      wantsFile && this.#writesFile
+        ? this.#writeFile({ isLast: false, isWanted }, unsettled)
+        : undefined,
+      backup && this.#archive(backup, kind, unsettled),
     ]);
     return problems.find((problem) => problem !== undefined);
   }
 
-  async #writeFile(
-    dump: DumpWriter<Server>,
-    unsettled: string | undefined,
-  ): Promise<string | undefined> {
+  async #writeFile(wish: DumpWish, unsettled: string | undefined): Promise<string | undefined> {
     const server = this.#server();
-    const index = server.store.committed;
-    const problem = unsettled ?? (await dump.write(server));
-    this.#hasDumpFailed = problem !== undefined;
+    const { clock } = server;
+    const startMs = clock.monotonicMs();
+    const problem = unsettled ?? (await this.#dump!.write(server, wish));
+    const endMs = clock.monotonicMs();
+    this.#restEndMs =
+      endMs + Math.max(REST_FACTOR * (endMs - startMs), problem === undefined ? 0 : RETRY_MS);
+    this.#fileError = problem ?? "";
+    this.inspect();
     if (problem !== undefined) return problem;
-    this.#dumpedIndex = index;
-    server.statistics.noteSave(server.clock.wallMs());
+    this.#writtenMs = endMs;
+    server.statistics.noteSave(clock.wallMs());
     return undefined;
   }
 
@@ -238,17 +386,17 @@ export class Saves<Server extends SavingServer> {
     const problem = unsettled ?? (await backup.save(kind));
     this.#backupFailure =
       problem === undefined ? undefined : { reason: problem, wallMs: clock.wallMs() };
-    if (problem === undefined && this.#dump?.isOn !== true) statistics.noteSave(clock.wallMs());
+    if (problem === undefined && !this.#writesFile) statistics.noteSave(clock.wallMs());
     return problem;
   }
 
   /** Waits until the writes before the request, and those of its transaction, are committed and synced. */
-  async #settle(): Promise<string | undefined> {
+  async #settle(isWanted: () => boolean, limitMs: number): Promise<string | undefined> {
     const server = this.#server();
     const { clock } = server;
-    const endMs = clock.monotonicMs() + SETTLE_MS_MAX;
+    const endMs = clock.monotonicMs() + limitMs;
     let index: number | undefined;
-    while (!this.#isStopping) {
+    while (isWanted()) {
       await sleep(clock, POLL_MS);
       const { isSuspended, hold, log, committed, pipeline } = server.store;
       if (!isSuspended && !hold.isTaken) {

@@ -142,19 +142,23 @@ export function isRdbAt(file: File, offset: number): boolean {
   return MAGIC.test(magic.toString("latin1"));
 }
 
-/** Returns the release of Redis that has written the RDB at the start of a file; empty if the file does not name one. */
-export function releaseOf(file: File): string {
+/** Returns the auxiliary fields at the start of a file; none if it does not begin with an RDB. */
+export function headFieldsOf(file: File): Map<string, string> {
+  const fields = new Map<string, string>();
+  if (!isRdbAt(file, 0)) return fields;
   const head = Buffer.alloc(HEAD_BYTES);
   const reader = new RdbReader(head.subarray(MAGIC_BYTES, file.read(head, 0)), () => undefined);
   try {
-    while (reader.byte() === RdbOpcode.AUX) {
-      const [name, value] = [`${reader.text()}`, `${reader.text()}`];
-      if (name === "redis-ver" && /^[\d.]{1,32}$/.test(value)) return value;
-    }
+    while (reader.byte() === RdbOpcode.AUX) fields.set(`${reader.text()}`, `${reader.text()}`);
   } catch (error) {
     if (error !== BAD_FORMAT) throw error;
   }
-  return "";
+  return fields;
+}
+
+/** Returns the release of Redis that has written the RDB at the start of a file; empty if the file does not name one. */
+export function releaseOf(file: File): string {
+  return /^[\d.]{1,32}$/.exec(headFieldsOf(file).get("redis-ver") ?? "")?.[0] ?? "";
 }
 
 export class RdbFile {

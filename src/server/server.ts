@@ -174,7 +174,7 @@ export class Server {
       scripts,
       migrateLinks: this.#migrateLinks,
       rdbSender: options.rdbSender,
-      saves: new Saves(() => this.#context, options.dumpWriter, store.log.newestIndex),
+      saves: new Saves(() => this.#context, options.dumpWriter),
       trials: new Trials(clock, logger),
       tls: options.tls,
       runId: options.runId,
@@ -558,6 +558,7 @@ export class Server {
     this.#migrateLinks.close();
     this.#loopback?.close();
     await savesEnded;
+    await this.#context.saves.saveLast();
   }
 
   /** Answers the commands that still wait for a commit or for another node. Clients would repeat them after a silent end. */
@@ -602,6 +603,7 @@ export class Server {
     if (!store.hold.isTaken) this.#context.blockedClients.wakeWritten();
     this.#spread?.catchUp(store).catch(this.#options.onFatal);
     this.#context.following?.look();
+    this.#context.saves.tick();
     this.#troubles.check(this.#context);
     if (clients.pausedUntilMs !== 0 && clock.monotonicMs() >= clients.pausedUntilMs) {
       clients.unpause();

@@ -220,7 +220,7 @@ describe("Config.load", () => {
     const file = writeFile("save 900 1\nsave 300 10\nhz 10\nslave-priority 5\n");
     expect(load(["--tls-auth-clients", "optional"])).toBeDefined();
     const config = load([file]);
-    expect(config.warnings).toEqual(["directives without effect in dkv: save, hz"]);
+    expect(config.warnings).toEqual(["directives without effect in dkv: hz"]);
     expect(config.getString("replica-priority")).toBe("5");
     expect(config.getString("slave-priority")).toBe("5");
   });

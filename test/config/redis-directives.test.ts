@@ -43,7 +43,7 @@ test("all directives together give one warning, which names those without effect
   const [title, names] = warnings[0]!.split(": ");
   expect(title).toBe("directives without effect in dkv");
   const withoutEffect = names!.split(", ");
-  expect(withoutEffect).toContain("save");
+  expect(withoutEffect).toContain("rdbcompression");
   expect(withoutEffect).toContain("log-format");
   expect(withoutEffect).not.toContain("port");
   expect(withoutEffect).not.toContain("daemonize");

@@ -281,7 +281,9 @@ test("CONFIG SET appendfsync decides whether the next reply waits for a sync", a
   const isSyncedWith = async (policy: string) => {
     await ask(client, "CONFIG", "SET", "appendfsync", policy);
     await ask(client, "SET", "k", policy);
-    return String(await ask(client, "INFO", "persistence")).includes("since_last_save:0\r");
+    return /log_written_frame:(\d+)\r\nlog_durable_frame:\1\r/.test(
+      String(await ask(client, "INFO", "dkv")),
+    );
   };
   expect([await isSyncedWith("no"), await isSyncedWith("always")]).toEqual([false, true]);
 });
@@ -347,8 +349,8 @@ describe("blocking", () => {
       await ask(client, "CONFIG", "SET", "appendfsync", policy);
       await ask(client, "SET", "k", policy);
       expect(await ask(client, "WAITAOF", "1", "0", "20000")).toEqual([1, 0]);
-      const fields = String(await ask(client, "INFO", "persistence"));
-      expect(fields).toContain("rdb_changes_since_last_save:0");
+      const fields = String(await ask(client, "INFO", "dkv"));
+      expect(fields).toMatch(/log_written_frame:(\d+)\r\nlog_durable_frame:\1\r/);
     }
   });
 

@@ -61,6 +61,8 @@ export const RECORD_HEADER_BYTES = 16;
 export const RECORD_EXPIRY_BYTES = 8;
 /** The last time there is, in the year 10889, which stands for all later ones: tables have 48 bits for it. */
 export const EXPIRY_MAX = 2 ** 48 - 1;
+/** The sequence of the first record of a log. */
+export const FIRST_SEQUENCE = 1;
 export const KEY_BYTES_MAX = 0xffff;
 /** Longest name of a stream's group or consumer: a page holds several. */
 export const STREAM_NAME_BYTES_MAX = 2048;

@@ -3,8 +3,8 @@
  * (https://redis.io/docs/latest/commands/?group=server).
  *
  * dkv needs no snapshots and has no file to rewrite: every write is in the log, and compaction runs all the time. SAVE and BGSAVE
- * sync all writes so far; with `bgsave-rdb` or `backup-to` they do more (execution/saves.ts). BGREWRITEAOF does nothing. Their replies
- * are those of Redis, because tools wait for these words.
+ * write an RDB file, or bring the backup up to date (execution/saves.ts). Their replies are those of Redis, because tools wait for
+ * these words.
  */
 
 import { type Clock, MicrosecondClock } from "../../base/clock.ts";
@@ -110,7 +110,7 @@ function backgroundSave({ server, store, client, request, reply }: CommandContex
     whenDurable(server, store.log.newestIndex, () => server.statistics.noteSave(startMs));
   } else if (client.routing?.isPeer === true && transaction === undefined) {
     void saves.request({ isForReplica: true, kind });
-  } else if (saves.isBusyFor(transaction)) {
+  } else if (saves.isBusyFor(transaction) || (saves.isRunningByRule && kind === "log")) {
     reply.error(SAVING);
     return;
   } else {
@@ -119,7 +119,8 @@ function backgroundSave({ server, store, client, request, reply }: CommandContex
   reply.simple(`Background saving ${begun(client)}`);
 }
 
-function rewriteLog({ reply, client }: CommandContext): void {
+function rewriteLog({ server: { saves }, reply, client }: CommandContext): void {
+  if (saves.renewsAof) void saves.request({});
   reply.simple(`Background append only file rewriting ${begun(client)}`);
 }
 
@@ -174,7 +175,7 @@ function begun({ transaction }: Client): string {
   return transaction === undefined ? "started" : "scheduled";
 }
 
-/** SHUTDOWN closes the connection without a reply. All data is on disk anyway, so SAVE and NOSAVE are the same. */
+/** SHUTDOWN closes the connection without a reply. SAVE and NOSAVE concern only the RDB file. */
 function shutdown({ server, client, request, reply }: CommandContext): void {
   const given = new Set<string>();
   for (let at = 1; at < request.count; at++) {
@@ -195,6 +196,7 @@ function shutdown({ server, client, request, reply }: CommandContext): void {
   } else {
     client.isClosing = true;
     if (server.scripts.long?.invocation !== undefined) server.scripts.long.kill();
+    server.saves.planStop([...given]);
     server.shutdown();
   }
 }

@@ -61,6 +61,7 @@ function sourceOf(directory: string, parts: DirectoryParts): DirectorySource {
   const options = { fileSystem, clock, directory, marksFrom, onRecovering };
   return {
     name: directory,
+    directoryId: readIdentity(fileSystem, directory).directoryId,
     bytes: bytesIn(fileSystem, `${directory}/tables`) + bytesIn(fileSystem, `${directory}/wal`),
     member,
     open: () => openReadOnly({ ...options, openIndexes, scratch: parts.makeScratch() }),

@@ -16,6 +16,7 @@ import type { File } from "../../base/disk/file-system.ts";
 import { CommandError } from "../../base/reply-errors.ts";
 import { DATABASE_COUNT_MAX } from "../../base/slots/database.ts";
 import { SLOT_COUNT } from "../../base/slots/slot.ts";
+import { ORIGIN_FIELD } from "../../commands/dump/known-files.ts";
 import { factsOf } from "../../commands/dump/value-codecs.ts";
 import { featuresOf, type ValueFacts, ValueWriter } from "../../commands/dump/value-writer.ts";
 import {
@@ -161,10 +162,16 @@ class RdbExport {
     writer.raw(Buffer.from(this.#dialect.magic));
     this.#writeAux("ctime", `${Math.floor(nowMs / 1000)}`);
     const totalBytes = sources.reduce((sum, { bytes }) => sum + bytes + 1, 0);
+    const isWhole = selection === undefined && !this.#options.isFunctionsOnly;
     let doneBytes = 0;
     for (const source of sources) {
       const shareOfAll = (share: number) => (doneBytes + share * source.bytes) / totalBytes;
-      await this.#read(source, (store) => this.#storeSteps(store, source), shareOfAll);
+      const stepsOf = (store: Store): Steps => {
+        if (isWhole && sources.length === 1 && source.directoryId !== undefined)
+          this.#writeAux(ORIGIN_FIELD, `${source.directoryId} ${store.log.nextSequence}`);
+        return this.#storeSteps(store, source);
+      };
+      await this.#read(source, stepsOf, shareOfAll);
       doneBytes += source.bytes + 1;
     }
     const codes = selection === undefined ? this.#libraries.flatMap(({ code }) => code ?? []) : [];
@@ -172,8 +179,7 @@ class RdbExport {
       writer.byte(Opcode.LIBRARY);
       writer.text(Buffer.from(code, "latin1"));
     }
-    const indexes =
-      selection === undefined && !this.#options.isFunctionsOnly ? creationsOf(this.#catalog) : [];
+    const indexes = isWhole ? creationsOf(this.#catalog) : [];
     if (indexes.length > 0) this.#writeAux(INDEXES_FIELD, JSON.stringify(indexes));
     writer.byte(Opcode.END);
     await this.#writePiece();

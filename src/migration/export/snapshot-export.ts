@@ -40,6 +40,8 @@ export interface SnapshotExportParts {
 export interface RdbReceiver {
   /** False after a client has left, and while the server stops. */
   readonly isWanted: boolean;
+  /** Whether it takes what this node has committed, without asking the primary. */
+  readonly takesOwnCopy?: boolean;
   /** A wait for a client ends with the reason of `signal`. */
   take(chunk: Buffer, signal?: AbortSignal): Promise<void>;
   /** Called after the last chunk of a complete file. */
@@ -185,7 +187,8 @@ class SnapshotExport {
   async #takeSnapshot(to: string): Promise<void> {
     const { fileSystem, directory, clock } = this.#parts;
     const server = this.#server;
-    const index = server.cluster === undefined ? 0 : await this.#answeredIndex(server.cluster);
+    const cluster = this.#receiver.takesOwnCopy === true ? undefined : server.cluster;
+    const index = cluster === undefined ? 0 : await this.#answeredIndex(cluster);
     const isReady = (): boolean => {
       const { isSuspended, hold, slots, committed } = server.store;
       return !isSuspended && !hold.isTaken && !slots.moves.awaitsDecision && committed >= index;

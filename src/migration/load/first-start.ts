@@ -5,24 +5,25 @@
  *                             ▲                                            │
  *                             └──── the next start deletes the store ◄── crash
  *
- * An import that fails deletes its store and IMPORTING, which leaves the directory as Redis had it.
+ * An import that fails deletes its store and IMPORTING, which leaves the directory as Redis had it. Any other start
+ * is refused beside files that dkv has not read (commands/dump/known-files.ts).
  */
-import { dirname } from "node:path";
 import type { FileSystem } from "../../base/disk/file-system.ts";
 import { DiskError, StartupError } from "../../base/errors.ts";
 import type { Logger } from "../../base/logger.ts";
+import { FIRST_SEQUENCE } from "../../base/record/record.ts";
+import { KnownFiles } from "../../commands/dump/known-files.ts";
 import type { Config } from "../../config/config.ts";
+import { followedSource } from "../../execution/following.ts";
 import {
   AofError,
   describeFiles,
-  findRedisFiles,
   openRedisFiles,
   type RedisFiles,
   type SourceFile,
 } from "../../rdb/redis-files.ts";
 import type { Server } from "../../server/server.ts";
-import { ExportMarker } from "../../store/directory/export-marker.ts";
-import { ImportMarker } from "../../store/directory/import-marker.ts";
+import { ImportMarker, type ImportRecord } from "../../store/directory/import-marker.ts";
 import { IMPORTING_FILE } from "../../store/directory/layout.ts";
 import type { Store } from "../../store/store.ts";
 import { loadRedisFiles, reasonOfFailure } from "./first-start-load.ts";
@@ -36,25 +37,20 @@ export interface FirstStartParts {
 }
 
 const IDENTITY_RANDOM_BYTES = 24;
-const FIRST_SEQUENCE = 1;
 
-/**
- * Returns what each place has. Without `dir`, Redis uses the working directory, and dkv ./data. A file that this store's BGSAVE has
- * written is left out. Without the store, it is a backup that an operator wants back.
- */
+/** Returns what each place has. A file that this store has written is left out. Without the store, it is a backup that an operator wants back. */
 function findAll(parts: FirstStartParts): RedisFiles[][] {
-  const { config, fileSystem, directory } = parts;
-  const exported = markerOf(parts).hasStore ? new ExportMarker(fileSystem, directory) : undefined;
-  const isForeign = ({ kind, path }: RedisFiles) => kind !== "rdb" || !exported?.names(path);
-  const isDefault = !config.isGiven("dir") && directory === config.get("dir");
-  const names = {
-    dbfilename: config.getString("dbfilename")!,
-    appenddirname: config.getString("appenddirname")!,
-    appendfilename: config.getString("appendfilename")!,
-  };
-  return (isDefault ? [dirname(directory), directory] : [directory])
-    .map((place) => findRedisFiles(fileSystem, place, names).filter(isForeign))
+  const known = new KnownFiles(parts);
+  const isForeign = (files: RedisFiles) =>
+    !known.imports.hasStore || known.ownFileOf(files) === undefined;
+  return known.places
+    .map((place) => known.filesIn(place).filter(isForeign))
     .filter((found) => found.length > 0);
+}
+
+function fingerprintsOf(parts: FirstStartParts, all: readonly RedisFiles[]): string[] {
+  const known = new KnownFiles(parts);
+  return all.map((files) => known.fingerprintOf(files));
 }
 
 function choose(parts: FirstStartParts): RedisFiles | undefined {
@@ -82,27 +78,54 @@ function reading<T>(read: () => T): T {
     if (cause instanceof AofError) throw new StartupError(cause.message, { cause });
     if (!(cause instanceof DiskError)) throw cause;
     throw new StartupError(
-      `cannot import Redis's files: ${cause.message}. Let this user read them, or move them away to start empty`,
+      `cannot import Redis's files: ${cause.message}. Let this user read them, or move them away`,
       { cause },
     );
   }
 }
 
-/** Warns of files that no start has imported, or that Redis has written since. Nothing about them may stop it. */
-function warnOfUnread(parts: FirstStartParts, advice: string): void {
+/** A full disk must not stop a start: the next one tries again. */
+function tryToRemember(parts: FirstStartParts, record: ImportRecord): void {
   try {
-    const marker = markerOf(parts);
-    const sinceMs = marker.isImported && marker.hasStore ? marker.importedMs : -Infinity;
-    const shown = findAll(parts)
-      .flat()
-      .filter(({ modifiedMs }) => modifiedMs > sinceMs)
-      .map(describeFiles)
-      .join(" and ");
-    if (shown !== "") parts.logger.child("import").warn({}, `${shown}: not imported. ${advice}`);
+    markerOf(parts).remember(record);
   } catch (error) {
     if (!(error instanceof DiskError)) throw error;
-    parts.logger.child("import").warn({ error }, "cannot look for files of Redis");
   }
+}
+
+/**
+ * Throws StartupError beside files that dkv has neither read nor written. An import of dkv 0.14 has left no fingerprints, so there
+ * a file counts as read if it is older than that import, and than the store's last write.
+ */
+function refuseUnread(parts: FirstStartParts, advice: string, lastWriteMs = Infinity): void {
+  const known = new KnownFiles(parts);
+  const { imports } = known;
+  const unread = reading(() => {
+    const found = known.places
+      .flatMap((place) => known.filesIn(place))
+      .filter((files) => known.isUnread(files));
+    if (!imports.isImported || !imports.hasStore || imports.record.files !== undefined)
+      return found;
+    const readMs = Math.min(imports.importedMs, lastWriteMs);
+    const later = found.filter((files) => known.writtenMsOf(files) > readMs);
+    if (later.length === 0) tryToRemember(parts, { files: fingerprintsOf(parts, found) });
+    return later;
+  });
+  if (unread.length > 0)
+    throw new StartupError(
+      `dkv has not read ${unread.map(describeFiles).join(" and ")}. ${advice}`,
+    );
+}
+
+/** A directory with data follows a new master only if it follows one already. After a cut-over its line may still be there. */
+function checkMaster(store: Store, parts: FirstStartParts): void {
+  const master = parts.config.getString("replicaof")!;
+  if (master === "") return;
+  if (followedSource(store) !== undefined) tryToRemember(parts, { master });
+  else if (markerOf(parts).record.master !== master)
+    throw new StartupError(
+      `${parts.directory} has data of its own, which replicaof would delete. To serve it, remove replicaof. To follow that master, use an empty dir`,
+    );
 }
 
 function markerOf({ fileSystem, directory }: FirstStartParts): ImportMarker {
@@ -122,23 +145,25 @@ function interrupted({ directory }: FirstStartParts, advice: string): StartupErr
   );
 }
 
-/** A node of a cluster imports nothing: its data is its replica set's. Throws StartupError after an interrupted import. */
+/** A node of a cluster imports nothing: its data is its replica set's. Throws StartupError beside unread files, and after an interrupted import. */
 export function passRedisFiles(parts: FirstStartParts): void {
   if (!hasStoreToKeep(parts) && markerOf(parts).isImporting)
     throw interrupted(parts, "Finish it with cluster-enabled no");
-  warnOfUnread(
+  refuseUnread(
     parts,
-    "A node of a cluster does not read Redis's files: once the cluster runs, give them to dkv import, and then move them away",
+    "A node of a cluster imports no files, so move them away. To keep their data, give them to dkv import once the cluster runs",
   );
 }
 
 export class FirstStart {
+  readonly #parts: FirstStartParts;
   readonly #marker: ImportMarker;
   readonly #files: RedisFiles;
   readonly #sources: readonly SourceFile[];
   readonly #log: Logger;
 
   private constructor(parts: FirstStartParts, marker: ImportMarker, files: RedisFiles) {
+    this.#parts = parts;
     this.#marker = marker;
     this.#files = files;
     this.#log = parts.logger.child("import");
@@ -147,15 +172,15 @@ export class FirstStart {
 
   /** Called after a store that was there has been opened. As prepare(), if nothing was ever written to it; closes it on an error. */
   static async prepareFor(store: Store, parts: FirstStartParts): Promise<FirstStart | undefined> {
-    if (store.log.nextSequence > FIRST_SEQUENCE) {
-      warnOfUnread(
-        parts,
-        "This directory has data of dkv already, which is served. To add Redis's keys, use dkv import with --replace; then move its files away",
-      );
-      return undefined;
-    }
     try {
-      return FirstStart.prepare(parts);
+      if (store.log.nextSequence === FIRST_SEQUENCE) return FirstStart.prepare(parts);
+      refuseUnread(
+        parts,
+        `${parts.directory} has other data, which dkv has stored. To serve that, move the files away; dkv import with --replace then adds their keys. To serve only the files' data, put them into an empty dir`,
+        store.log.clockMs,
+      );
+      checkMaster(store, parts);
+      return undefined;
     } catch (error) {
       await store.close();
       throw error;
@@ -170,17 +195,29 @@ export class FirstStart {
     const marker = markerOf(parts);
     if (parts.config.get("replicaof") !== undefined) {
       if (marker.isImporting) throw interrupted(parts, "Finish it without replicaof");
-      warnOfUnread(parts, "The master of replicaof sends the keys");
+      // The master's copy supersedes the files, as it does in a replica of Redis.
+      const all = reading(() => findAll(parts).flat());
+      const files = reading(() => fingerprintsOf(parts, all));
+      marker.remember({
+        source: all[0]?.path,
+        files,
+        master: parts.config.getString("replicaof")!,
+      });
       return undefined;
     }
     const files = reading(() => choose(parts));
     if (files === undefined && marker.isImporting)
       throw interrupted(parts, "Put the files back, to begin it again");
     if (files === undefined) return undefined;
+    const fingerprints = reading(() => fingerprintsOf(parts, findAll(parts).flat()));
     const start = new FirstStart(parts, marker, files);
     const slotHash = parts.config.get("cluster-slot-hash");
     onBegin?.();
-    marker.begin(files.path, parts.random(IDENTITY_RANDOM_BYTES), slotHash);
+    marker.begin(
+      { source: files.path, files: fingerprints },
+      parts.random(IDENTITY_RANDOM_BYTES),
+      slotHash,
+    );
     return start;
   }
 
@@ -194,6 +231,10 @@ export class FirstStart {
     try {
       await loadRedisFiles(server, this.#files.kind, this.#sources, this.#log);
       this.#marker.finish();
+      // The RDB file beside an AOF may be older than the data.
+      if (this.#files.kind === "rdb")
+        tryToRemember(this.#parts, { sequence: context.store.log.nextSequence });
+      context.saves.inspect();
       context.loading = undefined;
     } catch (cause) {
       const reason = reasonOfFailure(cause, this.#sources);

@@ -11,6 +11,7 @@ import { join } from "node:path";
 import { sleep } from "../../base/clock.ts";
 import type { FileSystem } from "../../base/disk/file-system.ts";
 import type { Logger } from "../../base/logger.ts";
+import { FIRST_SEQUENCE } from "../../base/record/record.ts";
 import type { Config } from "../../config/config.ts";
 import {
   type FollowedSource,
@@ -32,8 +33,6 @@ import { MasterTarget } from "./master-target.ts";
 const SPOOL_PREFIX = `${REPLICAOF}-`;
 /** The spool leaves the store this many times `min-free-disk`. */
 const FREE_FACTOR = 2;
-const NOT_NEW =
-  "replicaof has no effect: this directory has data of its own, and takes writes. Remove the line, or send FLUSHALL and REPLICAOF";
 const DRAIN_MS_MAX = 10_000;
 const DRAIN_POLL_MS = 5;
 
@@ -78,8 +77,8 @@ export class Replicaof implements Following {
   static async configure(store: Store, config: Config, log: Logger): Promise<void> {
     const server = config.get(REPLICAOF);
     if (server === undefined || Bun.deepEquals(server, followedSource(store)?.server)) return;
-    if (followedSource(store) === undefined && store.log.newestIndex > 0) {
-      log.warn(server, NOT_NEW);
+    if (followedSource(store) === undefined && store.log.nextSequence > FIRST_SEQUENCE) {
+      log.info(server, "the cut-over from the master of replicaof has been made: remove that line");
       return;
     }
     await store.runUnit(() => {

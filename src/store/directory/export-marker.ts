@@ -1,7 +1,8 @@
 /**
- * EXPORTED tells an RDB file that BGSAVE has written (migration/export/dump-file.ts) from one that Redis or an operator has put there.
+ * EXPORTED tells an RDB file that a save has written (migration/export/dump-file.ts) from one that Redis or an operator has put there.
  *
  *     <size>:<the last 8 bytes in hexadecimal, which are the checksum>\n      a line for each file
+ *     sequence <n>\n                                                          the log's next sequence in the newest one
  *
  * It is written before a file gets its name, and also has the line of the file that this replaces. So it is true after a crash.
  */
@@ -21,17 +22,26 @@ export class ExportMarker {
     this.#path = `${directory}/${EXPORTED_FILE}`;
   }
 
-  /** Whether BGSAVE has written this file. REQUIRES: the file exists. */
+  /** Whether a save has written this file. REQUIRES: the file exists. */
   names(path: string): boolean {
-    if (!this.#fileSystem.exists(this.#path)) return false;
-    const { bytes } = this.#endOf(this.#path, MARKER_BYTES_MAX);
-    return `${bytes}`.split("\n").includes(this.#lineOf(path));
+    return this.#text.split("\n").includes(this.#lineOf(path));
+  }
+
+  /** 0 if there has been no save. */
+  get sequence(): number {
+    return Number(/^sequence (\d+)$/m.exec(this.#text)?.[1] ?? 0);
+  }
+
+  get #text(): string {
+    return this.#fileSystem.exists(this.#path)
+      ? `${this.#endOf(this.#path, MARKER_BYTES_MAX).bytes}`
+      : "";
   }
 
   /** Names these files durably, and no others. */
-  write(paths: readonly string[]): void {
+  write(paths: readonly string[], sequence: number): void {
     const text = paths.map((path) => `${this.#lineOf(path)}\n`).join("");
-    replaceSmallFile(this.#fileSystem, this.#path, text);
+    replaceSmallFile(this.#fileSystem, this.#path, `${text}sequence ${sequence}\n`);
   }
 
   #lineOf(path: string): string {

@@ -1,15 +1,20 @@
 /**
  * The files that tell whether a directory's data came from Redis's files (migration/load/first-start.ts). Both have one line of JSON:
- * the identity's `directoryId`, and the `source`.
+ * the identity's `directoryId`, and an ImportRecord.
  *
  *     IMPORTING   an import has begun: the store has only a part of the data, and must not be served
- *     IMPORTED    the same file, renamed when all data was durable
+ *     IMPORTED    the same file, renamed when all data was durable; or that of a start with `replicaof`
  *
  * During an import the identity has FEED_FORMAT, so a version that does not know IMPORTING refuses the directory.
  */
 
+import { z } from "zod";
 import type { FileSystem } from "../../base/disk/file-system.ts";
-import { readConfirmedFile, writeSmallFile } from "../../base/disk/whole-files.ts";
+import {
+  readConfirmedFile,
+  replaceSmallFile,
+  writeSmallFile,
+} from "../../base/disk/whole-files.ts";
 import { StartupError } from "../../base/errors.ts";
 import { FEED_FORMAT } from "../../base/record/formats.ts";
 import type { SlotHash } from "../../base/slots/slot.ts";
@@ -28,6 +33,19 @@ import { refuseOtherStamps, removeStamps } from "./stamps.ts";
 /** So many bytes of IMPORTING have the id of the directory. */
 const NAMING_BYTES = 64;
 const MARKER_BYTES_MAX = 8192;
+
+const recordSchema = z.looseObject({
+  /** The path of the files that were imported, or that a master has superseded. */
+  source: z.string().optional(),
+  /** The fingerprints of all of Redis's files at that time. dkv 0.14 and older wrote none. */
+  files: z.array(z.string()).optional(),
+  /** The log's next sequence after the import. */
+  sequence: z.int().optional(),
+  /** The last address of the directive `replicaof` that the directory has followed. */
+  master: z.string().optional(),
+});
+
+export type ImportRecord = z.infer<typeof recordSchema>;
 
 export class ImportMarker {
   readonly #fileSystem: FileSystem;
@@ -58,24 +76,35 @@ export class ImportMarker {
     return this.#fileSystem.status(this.#path(IMPORTED_FILE)).modifiedMs;
   }
 
-  /** The path of the files that were imported; undefined if it is not known. */
-  get source(): string | undefined {
-    if (!this.isImported) return undefined;
+  /** Empty if nothing was imported, or the file cannot be understood. */
+  get record(): ImportRecord {
+    if (!this.isImported) return {};
     try {
-      return String(JSON.parse(`${this.#startOf(IMPORTED_FILE, MARKER_BYTES_MAX)}`).source);
+      return (
+        recordSchema.safeParse(JSON.parse(`${this.#startOf(IMPORTED_FILE, MARKER_BYTES_MAX)}`))
+          .data ?? {}
+      );
     } catch (error) {
-      if (error instanceof SyntaxError) return undefined;
+      if (error instanceof SyntaxError) return {};
       throw error;
     }
   }
 
+  /** Adds to the record of IMPORTED, durably. REQUIRES: not isImporting. */
+  remember(more: ImportRecord): void {
+    const before = this.record;
+    const record = { ...before, ...more };
+    if (!Bun.deepEquals(record, before))
+      replaceSmallFile(this.#fileSystem, this.#path(IMPORTED_FILE), `${JSON.stringify(record)}\n`);
+  }
+
   /** Gives the directory an identity if it has none, and marks it durably. `random` has 24 random bytes. REQUIRES: no data. */
-  begin(source: string, random: Uint8Array, slotHash: SlotHash): void {
+  begin(record: ImportRecord, random: Uint8Array, slotHash: SlotHash): void {
     const fileSystem = this.#fileSystem;
     if (this.isImported) this.#remove(IMPORTED_FILE);
     if (this.#has(EXPORTED_FILE)) this.#remove(EXPORTED_FILE);
     const identity = openIdentity(fileSystem, this.#directory, random, slotHash);
-    const text = `${JSON.stringify({ directoryId: identity.directoryId, source })}\n`;
+    const text = `${JSON.stringify({ directoryId: identity.directoryId, ...record })}\n`;
     writeSmallFile(fileSystem, this.#path(IMPORTING_FILE), text, "synced");
     fileSystem.syncDirectory(this.#directory);
     new KeptIdentity(fileSystem, this.#directory, identity).raiseFormat(FEED_FORMAT);

@@ -91,9 +91,11 @@ const LAYOUT: readonly Entry[] = [
     part: "history",
   }),
   entry(IMPORTING_FILE, "import-marker.ts", "a start deletes the store, and imports again"),
-  entry(IMPORTED_FILE, "import-marker.ts", "the same file, once all data is durable", {
-    part: "history",
-  }),
+  entry(
+    IMPORTED_FILE,
+    "import-marker.ts",
+    "the same file, once all data is durable; it names Redis's files that were read",
+  ),
   entry(RESTORING_FILE, "restore-directory.ts", "a start refuses: the restore has not finished"),
   entry(RESTORED_FILE, "restore-directory.ts", "the same file, once all data is durable", {
     part: "history",
@@ -107,7 +109,11 @@ const LAYOUT: readonly Entry[] = [
   entry(`${SET_ASIDE}/`, "set-aside.ts", "a damaged store, until the set has a new copy"),
   entry(`${CUT_DIRECTORY}/`, "repair/", "log files as they were before a repair"),
   entry(UNUSED_USERS_FILE, "users-file.ts", "`USERS`, once configured users have taken its place"),
-  entry(EXPORTED_FILE, "export-marker.ts", "names the RDB file of BGSAVE, which no start imports"),
+  entry(
+    EXPORTED_FILE,
+    "export-marker.ts",
+    "names the RDB file of the last save, which no start imports",
+  ),
   entry(`${SNAPSHOT_DIRECTORY}/`, "snapshot.ts", "the source of an export; a start removes it", {
     leftover: "superfluous: an export was interrupted, and the next start removes it",
   }),

@@ -59,7 +59,7 @@ test.each([
     const [info, size] = await askAll(server.port, [["INFO", "everything"], ["DBSIZE"]]);
     expect(Number(size)).toBe(KEY_COUNT);
     expect(info).toContain("keyspace_hits:0\r");
-    expect(info).toContain("rdb_changes_since_last_save:0\r");
+    expect(info).toMatch(/log_written_frame:(\d+)\r\nlog_durable_frame:\1\r/);
     expect(info).not.toContain("cmdstat_set");
     await until(
       "the scratch files are closed",

@@ -95,7 +95,9 @@ test("a consumer that is made at 7.0 has one time, so Redis 7.0 takes its stream
 });
 
 test("an export brings search indexes and their aliases to another dkv", async () => {
-  await run("FLUSHALL; SELECT 0; FT.CREATE i\xff SKIPINITIALSCAN SCHEMA t TAG; FT.ALIASADD a i\xff; HSET d t x");
+  await run(
+    "FLUSHALL; SELECT 0; FT.CREATE i\xff SKIPINITIALSCAN SCHEMA t TAG; FT.ALIASADD a i\xff; HSET d t x",
+  );
   const file = await exported();
   await run("FLUSHALL");
   await dkv.load(file);

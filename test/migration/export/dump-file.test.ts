@@ -1,4 +1,4 @@
-/** SAVE and BGSAVE with `bgsave-rdb`. */
+/** The RDB file of SAVE, BGSAVE, the rules of `save` and a stop. */
 import { afterAll, expect, spyOn, test } from "bun:test";
 import {
   chmodSync,
@@ -10,6 +10,7 @@ import {
   writeFileSync,
 } from "node:fs";
 import { Readable } from "node:stream";
+import { readSmallFile, writeSmallFile } from "../../../src/base/disk/whole-files.ts";
 import {
   type ProcessMemory,
   SystemProcessMemory,
@@ -77,29 +78,47 @@ test.skipIf(!HAS_REDIS)(
 );
 
 /** Lets a node's DumpFile write `bytes`, in place of the child's. */
-function writeDump(node: StartingNode, bytes: Buffer, config = node.parts.config) {
+function writeDump(node: StartingNode, bytes: Buffer | Buffer[], config = node.parts.config) {
   const exports: Pick<SnapshotExports, "run"> = {
-    run: (_server, receiver) =>
-      receiver
-        .take(bytes)
-        .then(() => receiver.finish())
-        .then(
-          () => undefined,
-          (error) => error.message,
-        ),
+    async run(_server, receiver) {
+      try {
+        for (const chunk of [bytes].flat()) await receiver.take(chunk);
+        await receiver.finish();
+        return undefined;
+      } catch (error) {
+        return (error as Error).message;
+      }
+    },
   };
-  return new DumpFile({ ...node.parts, config, exports }).write(undefined as never);
+  const { fileSystem } = node;
+  // The disk in memory has no links, and a copy is as good.
+  const tryLink = (from: string, to: string): boolean => {
+    writeSmallFile(fileSystem, `${to}.new`, readSmallFile(fileSystem, from), "synced");
+    fileSystem.rename(`${to}.new`, to);
+    return true;
+  };
+  const wish = { isLast: false, isWanted: () => true };
+  return new DumpFile({ ...node.parts, config, exports, tryLink }).write(undefined as never, wish);
 }
 
-async function imageAfterStart(files: Record<string, Buffer>): Promise<DiskImage> {
-  const node = await new StartingNode(imageOf(files)).start();
+async function imageAfterStart(
+  files: Record<string, Buffer | string>,
+  flags: string[] = [],
+): Promise<DiskImage> {
+  const node = await new StartingNode(imageOf(files), flags).start();
   await node.stop();
   return node.fileSystem.image();
 }
 
-test("a loss of power at any step keeps Redis's file, and no start complains", async () => {
-  const node = new StartingNode(await imageAfterStart({ "dump.rdb": rdbWith("redis") }));
+test("after a loss of power at any step Redis finds whole files, its own are kept, and dkv starts", async () => {
+  const flags = ["--appendonly", "yes"];
   const [original, ...own] = ["redis", "one", "two"].map(rdbWith);
+  const files = {
+    "dump.rdb": original!,
+    "appendonlydir/appendonly.aof.manifest": "file base seq 1 type b\n",
+    "appendonlydir/base": original!,
+  };
+  const node = new StartingNode(await imageAfterStart(files, flags), flags);
   for (const bytes of own) expect(await writeDump(node, bytes)).toBeUndefined();
   const disk = new CrashStates(node.fileSystem);
   const images = new Map<string, DiskImage>();
@@ -111,22 +130,20 @@ test("a loss of power at any step keeps Redis's file, and no start complains", a
       images.set(`${read.map(([path, bytes]) => path + Bun.hash(bytes)).sort()}`, image);
     }
   }
-  expect(images.size).toBeGreaterThan(5);
+  expect(images.size).toBeGreaterThan(10);
   for (const image of images.values()) {
-    const [dump, kept] = [DUMP, `${DUMP}.before-dkv`].map((path) => {
-      const bytes = image.get(path);
-      return bytes && Buffer.from(bytes);
-    });
-    expect(kept ?? dump).toEqual(original!);
-    if (kept !== undefined) expect([undefined, ...own]).toContainEqual(dump);
-    const next = new StartingNode(image);
-    const status = next.fileSystem.status.bind(next.fileSystem);
-    const isNewer = (path: string) => path === DUMP && kept !== undefined;
-    next.fileSystem.status = (path) => ({ ...status(path), modifiedMs: +isNewer(path) });
+    const next = new StartingNode(image, flags);
+    const read = (name: string) => Buffer.from(image.get(`${DIRECTORY}/${name}`) ?? []);
+    const [, base] = `${read("appendonlydir/appendonly.aof.manifest")}`.split(" ");
+    for (const name of ["dump.rdb", `appendonlydir/${base}`])
+      expect([original, ...own]).toContainEqual(read(name));
+    expect(["dump.rdb", "dump.rdb.before-dkv"].map(read)).toContainEqual(original!);
     expect((await next.contents()).keys).toMatchObject([{ value: "redis" }]);
-    expect(next.warnings).toBe("");
-    expect(next.fileSystem.exists(`${DUMP}.dkv-part`)).toBe(false);
+    expect([next.warnings, next.fileSystem.exists(`${DUMP}.dkv-part`)]).toEqual(["", false]);
   }
+  expect(
+    Buffer.from(node.fileSystem.image().get(`${DIRECTORY}/appendonlydir.before-dkv/base`)!),
+  ).toEqual(original!);
 });
 
 test("a start imports dkv's own file only where its store is gone", async () => {
@@ -142,11 +159,22 @@ test("a start imports dkv's own file only where its store is gone", async () => 
   expect((await new StartingNode(replaced).contents()).keys).toMatchObject([{ value: "operator" }]);
 });
 
-test("the file leaves the room of min-free-disk to the clients", async () => {
-  const node = new StartingNode(imageOf({ "dump.rdb": rdbWith("redis") }));
-  node.fileSystem.freeBytes = () => node.parts.config.get("min-free-disk") + 1;
-  expect(await writeDump(node, rdbWith("dkv"))).toContain("the disk has no room");
-  expect([...node.fileSystem.image().keys()]).toEqual([DUMP]);
+test("the file leaves as much room as it takes, beside min-free-disk", async () => {
+  const node = new StartingNode(imageOf({}));
+  const step = Buffer.alloc(4 << 20);
+  node.fileSystem.freeBytes = () => node.parts.config.get("min-free-disk") + 17 * step.length;
+  expect(await writeDump(node, [step, step, step])).toContain("the disk has no room");
+  expect([...node.fileSystem.image().keys()]).toEqual([]);
+  expect(await writeDump(node, [step, step])).toBeUndefined();
+  // It replaces a file, so the disk loses less.
+  expect(await writeDump(node, [step, step, step])).toBeUndefined();
+});
+
+test("a save does not replace a file that Redis has written meanwhile", async () => {
+  const image = await imageAfterStart({ "dump.rdb": rdbWith("redis") });
+  const node = new StartingNode(new Map([...image, [DUMP, rdbWith("later")]]));
+  expect(await writeDump(node, rdbWith("dkv"))).toContain("dkv has not read");
+  expect(readSmallFile(node.fileSystem, DUMP)).toEqual(rdbWith("later"));
 });
 
 test.each(["IDENTITY", "wal/000001.log"])("dbfilename %s displaces no file", async (name) => {
@@ -158,6 +186,7 @@ test.each(["IDENTITY", "wal/000001.log"])("dbfilename %s displaces no file", asy
 
 test("without dir, the file goes to the working directory if the import came from there", async () => {
   const config = Config.load({ argv: [], environment: {} });
+  config.adopt("dir", DIRECTORY);
   for (const source of ["/dump.rdb", DUMP]) {
     const node = new StartingNode(imageOf({ IMPORTED: JSON.stringify({ source }) }));
     expect(await writeDump(node, rdbWith("dkv"), config)).toBeUndefined();

@@ -10,11 +10,12 @@ import { checkDirectory } from "../../../src/store/check/check-directory.ts";
 import { Log } from "../../../src/wal/log.ts";
 import { string } from "../../commands/dump/old-encodings.ts";
 import { CrashStates, seededRandom } from "../../support/crash-states.ts";
-import { until } from "../../support/dkv-cluster.ts";
+import { askAll, until } from "../../support/dkv-cluster.ts";
 import { freePort } from "../../support/dkv-process.ts";
 import { DKV } from "../../support/dkv-program.ts";
 import { askValue, encodeRequest, RawConnection } from "../../support/raw-connection.ts";
 import type { DiskImage } from "../../support/traced-file-system.ts";
+import { START_MS } from "./loading-server.ts";
 import { expiring, keyOf, MODULE, rdbOf } from "./rdb-bytes.ts";
 import { DIRECTORY, imageOf, StartingNode } from "./starting-node.ts";
 
@@ -165,7 +166,7 @@ test("data that dkv cannot hold stops the start, unless import-skip names it", a
   expect(node.warnings).toContain('"kind":"modules","count":2');
 });
 
-test("a directory that has data keeps it, and gets a warning", async () => {
+test("a directory that has data is refused beside other files, and keeps its data", async () => {
   // The directory keeps the first format, as one of an older version.
   const raise = spyOn(Log.prototype, "raiseFormat").mockReturnValue(undefined);
   const first = await beside({})
@@ -179,9 +180,13 @@ test("a directory that has data keeps it, and gets a warning", async () => {
   for (const extra of [{}, { IMPORTING: "" }]) {
     const image = [...first.fileSystem.image(), ...imageOf({ "dump.rdb": RDB, ...extra })];
     const node = new StartingNode(new Map(image));
+    await expect(node.start()).rejects.toThrow(/not read .*dump.rdb.*move the files.*empty dir/);
+    expect(node.fileSystem.openFiles).toBe(0);
+    node.fileSystem.remove(`${DIRECTORY}/dump.rdb`);
     expect(await served(node)).toBe("own=1");
-    expect(node.warnings).toContain("not imported. This directory has data of dkv already");
   }
+  const following = new StartingNode(first.fileSystem.image(), ["--replicaof", "127.0.0.1", "1"]);
+  await expect(following.start()).rejects.toThrow("remove replicaof");
 });
 
 async function imageAfterStart(files: Files): Promise<DiskImage> {
@@ -217,12 +222,65 @@ test("IMPORTING deletes no data but that of its own unfinished import", async ()
   await expect(again.start()).rejects.toThrow("the file ends within");
 });
 
-test("files that Redis has written since their import get a warning", async () => {
-  const node = new StartingNode(await imageAfterStart({ "dump.rdb": RDB }));
+/** Gives IMPORTED one time, and all other files another. */
+function withTimes(node: StartingNode, importedMs: number, othersMs: number): StartingNode {
   const status = node.fileSystem.status.bind(node.fileSystem);
-  node.fileSystem.status = (path) => ({ ...status(path), modifiedMs: +path.endsWith(".rdb") });
-  expect(await served(node)).toBe("from=rdb");
-  expect(node.warnings).toContain("not imported. This directory has data of dkv already");
+  node.fileSystem.status = (path) => ({
+    ...status(path),
+    modifiedMs: path.endsWith("IMPORTED") ? importedMs : othersMs,
+  });
+  return node;
+}
+
+test("only the content tells the imported files from those that Redis has written since", async () => {
+  const both = { "dump.rdb": RDB, ...aofDirectory(RDB, OLD_AOF) };
+  const first = await beside(both, "--appendonly", "yes").start();
+  await first.stop();
+  const image = first.fileSystem.image();
+  expect(await served(withTimes(new StartingNode(image), 1, 2))).toBe("from=aof");
+  passRedisFiles(new StartingNode(image).parts);
+  for (const changed of [
+    { "dump.rdb": rdbOf("REDIS0010", text("from", "new")) },
+    { "appendonlydir/1": Buffer.concat([OLD_AOF, OLD_AOF]) },
+    { "appendonlydir/2": OLD_AOF },
+  ]) {
+    const node = withTimes(overlaid(image, changed), 2, 1);
+    await expect(node.start()).rejects.toThrow("dkv has not read");
+    expect(() => passRedisFiles(node.parts)).toThrow("dkv has not read");
+  }
+});
+
+test("after an import by 0.14.0 the times decide, once", async () => {
+  const writtenAt = (ms: number) =>
+    rdbOf("REDIS0010", [250, string("ctime"), string(`${ms / 1000}`)], text("from", "rdb"));
+  const image = await imageAfterStart({ "dump.rdb": RDB });
+  const of0140 = (files: Files, importedMs: number, othersMs: number) =>
+    withTimes(
+      overlaid(image, { IMPORTED: '{"source":"/data/dump.rdb"}', ...files }),
+      importedMs,
+      othersMs,
+    );
+  const kept = of0140({ "appendonly.aof": OLD_AOF }, 2, 1);
+  expect(await served(kept)).toBe("from=rdb");
+  expect(await served(withTimes(new StartingNode(kept.fileSystem.image()), 1, 2))).toBe("from=rdb");
+  await expect(of0140({}, 1, 2).start()).rejects.toThrow("dkv has not read");
+  // A copy of the directory has the time of the copy.
+  const [before, after] = [START_MS - 5000, START_MS + 5000].map(writtenAt);
+  expect(await served(of0140({ "dump.rdb": before! }, 2 * START_MS, 3 * START_MS))).toBe(
+    "from=rdb",
+  );
+  await expect(of0140({ "dump.rdb": after! }, 3 * START_MS, 2 * START_MS).start()).rejects.toThrow(
+    "dkv has not read",
+  );
+});
+
+test("replicaof supersedes the files, and may stay after the cut-over", async () => {
+  const flags = ["--replicaof", "127.0.0.1", `${freePort()}`];
+  const first = await beside({ "dump.rdb": RDB }, ...flags).start();
+  const lines = ["REPLICAOF NO ONE", "SET own 1"].map((line) => line.split(" "));
+  expect(await askAll(first.port, lines)).toEqual(["OK", "OK"]);
+  await first.stop();
+  expect(await served(new StartingNode(first.fileSystem.image(), flags))).toBe("own=1");
 });
 
 test("an import evicts nothing, and waits while a flush makes room", async () => {
@@ -251,10 +309,9 @@ test("an unreadable file stops the start with advice, and a directory is no file
   expect(await served(beside({ "dump.rdb/x": "", "appendonly.aof/x": "" }))).toBe("");
 });
 
-test("a node of a cluster says what to do with the files, and changes nothing", () => {
+test("a node of a cluster is refused beside the files, and changes nothing", () => {
   const node = beside({ "dump.rdb": RDB });
-  passRedisFiles(node.parts);
-  expect(node.warnings).toContain("give them to dkv import");
+  expect(() => passRedisFiles(node.parts)).toThrow("give them to dkv import");
   expect(node.fileSystem.changeCount).toBe(0);
   expect(() => passRedisFiles(beside({ IMPORTING: "" }).parts)).toThrow("cluster-enabled no");
 });

@@ -49,14 +49,17 @@ test("import --scan creates indexes and aliases", async () => {
   expect(await definitionAt(target)).toBe((await definitionAt(source)).replace("k:,j:", "j:,k:"));
 });
 
-test.each([[[]], [["--follow"]]])("import --scan %j waits until its indexes are complete", async (flags) => {
-  const fill = "for i = 2, 3000 do redis.call('HSET', 'b:' .. i, 'title', 'tides') end";
-  await askAll(source, [["EVAL", fill, "0"]]);
-  const running = scan(...flags);
-  await running.says(flags.length === 0 ? "Imported" : "all keys are copied");
-  expect(await ask(target, "FT.SEARCH books tides LIMIT 0 0")).toEqual([[3000]]);
-  expect(await running.result("SIGINT")).toStartWith("0: ");
-});
+test.each([[[]], [["--follow"]]])(
+  "import --scan %j waits until its indexes are complete",
+  async (flags) => {
+    const fill = "for i = 2, 3000 do redis.call('HSET', 'b:' .. i, 'title', 'tides') end";
+    await askAll(source, [["EVAL", fill, "0"]]);
+    const running = scan(...flags);
+    await running.says(flags.length === 0 ? "Imported" : "all keys are copied");
+    expect(await ask(target, "FT.SEARCH books tides LIMIT 0 0")).toEqual([[3000]]);
+    expect(await running.result("SIGINT")).toStartWith("0: ");
+  },
+);
 
 test("import --scan keeps the producers of a stream that is too large for one payload", async () => {
   const entry = ["f", "x".repeat(100_000)];
@@ -158,5 +161,7 @@ test("an index of Redis is copied with a warning about aliases, or is an obstacl
   expect(await copyOf("TAG later 1")).toMatch(/^ObstacleError.*its field "f"/);
   expect(await copyOf("GEOSHAPE coord_system FLAT")).toMatch(/^ObstacleError.*GEOSHAPE/);
   expect(await copyOf("TAG", { "FT.SYNDUMP": ["a", ["1"]] })).toMatch(/^ObstacleError.*synonyms/);
-  expect(await copyOf("TAG", { "FT._LIST": new Error("NOPERM") })).toMatch(/^ObstacleError.*FT._LIST/);
+  expect(await copyOf("TAG", { "FT._LIST": new Error("NOPERM") })).toMatch(
+    /^ObstacleError.*FT._LIST/,
+  );
 });

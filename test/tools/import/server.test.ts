@@ -7,6 +7,7 @@ import { askAll, until } from "../../support/dkv-cluster.ts";
 import { RunningImport } from "../../support/running-import.ts";
 import { redisCommand, type ServerProcess, startServer } from "../../support/server-process.ts";
 import { StaticCluster } from "../../support/static-cluster.ts";
+import { TcpProxy } from "../../support/tcp-proxy.ts";
 
 const spool = mkdtempSync(join(tmpdir(), "dkv-spool-"));
 let redis: ServerProcess;
@@ -88,20 +89,24 @@ test("Ctrl-C waits for the writes that a lost link has not brought", async () =>
   expect(await atTarget("GET last")).toEqual(["1"]);
 });
 
-test.each([[[]], [["--scan"]]])("a cut-over fails while the source takes writes: %j", async (way) => {
-  const tool = start("--follow", ...way);
-  await tool.says("To cut over");
-  // Each question of the tool then meets new writes.
-  const load = Bun.spawn(["redis-benchmark", "-p", `${redis.port}`, "-l", "-c", "4", "INCR", "n"], { stdout: "ignore" });
-  try {
-    await until("writes arrive", async () => (await atTarget("EXISTS n"))[0] === 1);
-    expect(await tool.result("SIGINT")).toMatch(/^1: .*still (takes writes|change).*continues it/s);
-  } finally {
-    load.kill();
-    await load.exited;
-  }
-  expect(`${await atTarget("SET n 0")}`).toStartWith("-READONLY");
-});
+test.each([[[]], [["--scan"]]])(
+  "a cut-over fails while the source takes writes: %j",
+  async (way) => {
+    const proxy = await TcpProxy.start(redis.port);
+    const target = ["-p", dkv.writer(0).port, "--spool-dir", spool, "--follow", ...way];
+    const tool = new RunningImport(`redis://127.0.0.1:${proxy.port}`, ...target);
+    await tool.says("To cut over");
+    // A write comes before each look at the source.
+    proxy.filter = (bytes) => {
+      if (/INFO|PING/.test(`${bytes}`))
+        Bun.spawnSync(["redis-cli", "-p", `${redis.port}`, "SET", "n", "x".repeat(50)]);
+      return "pass";
+    };
+    const result = await tool.result("SIGINT").finally(() => proxy.stop());
+    expect(result).toMatch(/^1: .*still (takes writes|change).*continues it/s);
+    expect(`${await atTarget("SET n 0")}`).toStartWith("-READONLY");
+  },
+);
 
 test("Ctrl-C before the copy has arrived is no cut-over", async () => {
   await atSource("CONFIG SET repl-diskless-sync yes repl-diskless-sync-delay 600");

@@ -1,9 +1,8 @@
 /**
  * INFO persistence, keyspace and dkv: the state of the store.
  *
- * INFO persistence has the fields of Redis, for tools that watch them. The log is shown as the append-only file, and frames that
- * are not synced yet as "changes since the last save". With `bgsave-rdb` or `backup-to` the fields of saving speak of the file or the
- * repository (execution/saves.ts).
+ * INFO persistence has the fields of Redis, for tools that watch them. The log is shown as the append-only file. The fields of saving
+ * speak of the RDB file, or else of the repository (execution/saves.ts).
  */
 
 import { FORMATS, type FormatRow, rowWithUsers } from "../../../base/record/formats.ts";
@@ -18,22 +17,24 @@ import { diskUseFields } from "./disk.ts";
 import { memoryParts } from "./memory.ts";
 import { clusterNodeFields } from "./replication.ts";
 import { stallFields } from "./stalls.ts";
-import { type InfoField, zeros } from "./text.ts";
+import { type InfoField, oneLine, zeros } from "./text.ts";
 
 export function persistenceFields(server: ServerContext): InfoField[] {
   const { store, statistics, loading, saves } = server;
   const { log } = store.statistics;
   const saved = saves.state;
+  const status = saved.error === "" ? "ok" : "err";
   return [
     ["loading", loading === undefined ? 0 : 1],
     ["async_loading", 0],
     ...zeros("current_cow_peak current_cow_size current_cow_size_age"),
     ["current_fork_perc", "0.00"],
     ...zeros("current_save_keys_processed current_save_keys_total"),
-    ["rdb_changes_since_last_save", saved.unsavedFrames],
+    ["rdb_changes_since_last_save", saved.changeCount],
     ["rdb_bgsave_in_progress", saves.isRunning ? 1 : 0],
     ["rdb_last_save_time", Math.floor(saved.lastSaveMs / 1000)],
-    ["rdb_last_bgsave_status", saved.hasFailed ? "err" : "ok"],
+    ["rdb_last_bgsave_status", status],
+    ...(saved.error === "" ? [] : [["rdb_last_bgsave_error", oneLine(saved.error)] as InfoField]),
     ["rdb_last_bgsave_time_sec", saved.lastSeconds],
     ["rdb_current_bgsave_time_sec", saved.runningSeconds],
     ["rdb_saves", statistics.saves],
@@ -41,11 +42,11 @@ export function persistenceFields(server: ServerContext): InfoField[] {
     ["rdb_last_load_keys_expired", 0],
     ["rdb_last_load_keys_loaded", 0],
     ["aof_enabled", 1],
-    ["aof_rewrite_in_progress", 0],
+    ["aof_rewrite_in_progress", saves.renewsAof && saves.isRunning ? 1 : 0],
     ["aof_rewrite_scheduled", 0],
     ["aof_last_rewrite_time_sec", -1],
     ["aof_current_rewrite_time_sec", -1],
-    ["aof_last_bgrewrite_status", "ok"],
+    ["aof_last_bgrewrite_status", saves.renewsAof ? status : "ok"],
     ...zeros("aof_rewrites aof_rewrites_consecutive_failures"),
     ["aof_last_write_status", store.housekeeping.refusal === undefined ? "ok" : "err"],
     ["aof_last_cow_size", 0],
