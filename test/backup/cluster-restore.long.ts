@@ -69,7 +69,7 @@ class Site {
   }
 
   async refusal(...words: string[]): Promise<string> {
-    const { status, stderr } = await runTool(["restore", this.repository, ...words]);
+    const { status, stderr } = await runWithSecret(["restore", this.repository, ...words]);
     expect(status).toBe(1);
     return stderr;
   }
@@ -416,7 +416,11 @@ test(
     const report = await site.restore(...words, "--before-flush");
     expect(report).toContain(`--config ${config} --set 2`);
     expect(report).not.toContain("of-the-test");
-    expect(await site.refusal(...stranger)).toContain("cluster-secret or zookeeper-auth");
+    const refused = await runTool(["restore", site.repository, ...stranger]);
+    expect([refused.status, refused.stderr]).toEqual([
+      1,
+      expect.stringContaining("cluster-secret or zookeeper-auth"),
+    ]);
     const founders = [cluster.prepare(), cluster.prepare()];
     for (const [at, founder] of founders.entries()) {
       const ofSet = [...words, "--set", `${at + 1}`, "--dir", founder.directory];

@@ -192,7 +192,7 @@ test("a change of the users holds at all gateways when it is answered, wherever 
     expect(await askValue(client, "AUTH", "app", "word")).toBe("OK");
     expect(await askValue(client, "GET", "other")).toStartWith("-NOPERM");
     const script = "return redis.call('get', 'other')";
-    expect(await askValue(client, "EVAL", script, "0")).toContain("can't access");
+    expect(await askValue(client, "EVAL", script, "0")).toContain("No permissions to access a key");
     expect(await place.ask("ACL", "DELUSER", "app")).toBe(1);
     expect(await askValue(client, "GET", "app:1")).toBe("(closed)");
   }
