@@ -179,6 +179,8 @@ test("restore, export, check and repair pass over the receipts in a log", async 
   await run(0, "restore", repository, "--dir", earlier, "--at", moment);
   expect(await contentsOf(earlier)).toEqual([["counted"], "100"]);
 
+  // One node of three may lack acknowledged writes.
+  await run(1, "export", writer.directory, join(scratch, "dump.rdb"));
   for (const source of [[repository], [writer.directory, ...ownSetOf(writer.directory)]]) {
     const file = join(scratch, "dump.aof");
     await run(0, "export", "--aof", ...source, file);

@@ -187,7 +187,12 @@ test("--skip modules passes the series that a cluster with an older node refuses
 test("NaN and the rules that count it are obstacles for a target of dkv 0.9.0", async () => {
   const { infoFields } = replyValues;
   spyOn(replyValues, "infoFields").mockImplementation((text) =>
-    infoFields(text.replace(/dkv_version:.*/g, "dkv_version:0.9.0")),
+    // Only the target is asked for its limits.
+    infoFields(
+      text.includes("value_bytes_max")
+        ? text.replace(/dkv_version:.*/g, "dkv_version:0.9.0")
+        : text,
+    ),
   );
   const named = async (...from: string[]) => {
     const text = await runImport(target, ...from, "--dry-run");

@@ -1,5 +1,5 @@
 /**
- * REPLCONF and SYNC, as far as `redis-cli --rdb` uses them: the client gets an RDB file, and no commands after it. A server that
+ * REPLCONF and SYNC, as far as redis-cli uses them: the client gets an RDB file, and no commands after it. A server that
  * wants to be a replica is refused.
  */
 import { CommandError } from "../../base/reply-errors.ts";
@@ -9,7 +9,7 @@ import { integerArgument, NOT_AN_INTEGER, SYNTAX_ERROR } from "../../execution/a
 import type { Client } from "../../execution/client.ts";
 import { shardedCluster } from "../../execution/cluster-context.ts";
 import { echoed } from "../../execution/dispatch/error-text.ts";
-import type { CommandContext, Handlers } from "../../execution/handler.ts";
+import type { CommandContext, Handlers, ServerContext } from "../../execution/handler.ts";
 import { Postponed } from "../../store/units/interrupt.ts";
 
 const NO_REPLICAS =
@@ -71,18 +71,24 @@ function replconf(context: CommandContext): void {
   reply.ok();
 }
 
-/** `redis-cli --cluster backup` reads the map on each of its connections, and takes a file from each primary. */
-function wouldLackSlots({ server, client }: CommandContext): boolean {
+function wouldLackSlots(server: ServerContext): boolean {
   const cluster = shardedCluster(server);
-  if (cluster === undefined || client.routing?.hasReadMap === true) return false;
+  if (cluster === undefined) return false;
   const own = cluster.topology.value.setOf(cluster.id);
   return own !== undefined && slotCount(own.slots) < SLOT_COUNT;
 }
 
 function sync(context: CommandContext): void {
   const { server, client } = context;
-  const { takesMarks, isRdbOnly, isFunctionsOnly = false } = wishesByClient.get(client) ?? {};
-  if (isRdbOnly && !isFunctionsOnly && wouldLackSlots(context)) throw new CommandError(ONE_SET);
+  // `redis-cli --cluster backup` takes a file from each primary. It reads the map on each connection, and sends no REPLCONF.
+  const isForEachSet = client.routing?.hasReadMap === true;
+  const {
+    takesMarks = isForEachSet,
+    isRdbOnly = isForEachSet,
+    isFunctionsOnly = false,
+  } = wishesByClient.get(client) ?? {};
+  if (isRdbOnly && !isFunctionsOnly && !isForEachSet && wouldLackSlots(server))
+    throw new CommandError(ONE_SET);
   if (!isRdbOnly || server.rdbSender === undefined) throw new CommandError(NO_REPLICAS);
   if (!takesMarks) throw new CommandError(NO_MARKS);
   // The file has to hold the client's earlier writes.

@@ -1,8 +1,9 @@
 /** Search indexes in `import --scan` and `verify`. The source is a dkv, or replies in the forms of Redis. */
-import { afterAll, beforeAll, beforeEach, expect, setDefaultTimeout, test } from "bun:test";
+import { afterAll, beforeAll, beforeEach, expect, setDefaultTimeout, spyOn, test } from "bun:test";
 import { toolEnvironment } from "../../../src/app/tool-environment.ts";
 import { Obstacles } from "../../../src/rdb/obstacles.ts";
 import type { ReplyValue } from "../../../src/tools/client/reply-value.ts";
+import * as replyValues from "../../../src/tools/client/reply-value.ts";
 import { ImportCounts, type ImportRequest } from "../../../src/tools/import/import-request.ts";
 import type { CommandSink } from "../../../src/tools/import/rdb-copy.ts";
 import { IndexCopier } from "../../../src/tools/import/scan/index-copier.ts";
@@ -67,6 +68,14 @@ test("import --scan keeps the producers of a stream that is too large for one pa
   const ids = await askAll(source, adds);
   expect(await scan().result()).toStartWith("0: ");
   expect(await askAll(target, adds)).toEqual(ids);
+});
+
+test("import --scan refuses a dkv whose DUMP drops data", async () => {
+  const { infoFields } = replyValues;
+  using _ = spyOn(replyValues, "infoFields").mockImplementation((text) =>
+    infoFields(text.replace(/dkv_version:.*/, "dkv_version:0.14.0")),
+  );
+  expect(await scan().result()).toMatch(/^1: .*is dkv 0.14.0/);
 });
 
 test.each(["--dry-run", "--skip=indexes"])(
