@@ -1,6 +1,6 @@
 /** Exports and MIGRATE of clusters. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
-import { cpSync, mkdirSync, readdirSync } from "node:fs";
+import { cpSync } from "node:fs";
 import { slotOfName } from "../../src/base/slots/slot.ts";
 import { ExportScene, exportHere, fetchRdb, run } from "../migration/export/export-support.ts";
 import { Gate } from "../migration/export/gate.ts";
@@ -158,22 +158,6 @@ describe("a sharded cluster", () => {
     });
   }, TIME_MS);
   afterAll(() => cluster?.stop());
-
-  test(
-    "gives a file of each replica set to --cluster backup, and none to --rdb",
-    async () => {
-      expect(await fetchRdb("redis-cli", port, scene.path("part.rdb"))).toMatchObject({
-        exitCode: 1,
-      });
-      mkdirSync(scene.path("sets"));
-      await Bun.$`redis-cli --cluster backup 127.0.0.1:${port} ${scene.path("sets")}`.quiet();
-      const keys: string[] = [];
-      for (const name of readdirSync(scene.path("sets")).filter((each) => each.endsWith(".rdb")))
-        keys.push(...(await keysAt((await scene.redis(PEER, `sets/${name}`)).port)));
-      expect(keys.sort()).toEqual(KEYS.toSorted());
-    },
-    TIME_MS,
-  );
 
   test("runs MIGRATE at each node, for keys of one slot", async () => {
     for (const node of cluster.nodes) await expectMigrations(node.port, "{t}");

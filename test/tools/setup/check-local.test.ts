@@ -270,7 +270,7 @@ const CAUSES: Record<MachineFindingName, readonly Row[]> = {
     [/REPOSITORY is changed/, repository("{")],
     [/AccessDenied/, all(set({ units: new Map([["dkv", `Environment=${S3_KEYS}`]]) }), toS3(""))],
   ],
-  "setting-ignored": [[/without effect in dkv: save/, add("dkv.conf", "save 60 1")]],
+  "setting-ignored": [[/without effect in dkv: hz/, add("dkv.conf", "hz 50")]],
 };
 
 const ROWS = Object.entries(CAUSES).flatMap(([name, rows]) =>
