@@ -44,8 +44,11 @@ const LAYOUT: Layout = {
     console: "base cluster commands execution health http resp routing server",
     "console/page": "base console health",
     "migration/psync": "base rdb resp",
-    "migration/load": "base commands config execution migration/psync rdb resp search server store",
-    "migration/export": "base cluster commands config execution lsm rdb resp search store",
+    "migration/files": "base config rdb store",
+    "migration/load":
+      "base commands config execution migration/files migration/psync rdb resp search server store",
+    "migration/export":
+      "base cluster commands execution lsm migration/files rdb resp search store",
     tools: "base config health migration/psync rdb resp",
   },
   folderOrder: {

@@ -185,7 +185,7 @@ export const BACKUP = {
   }),
   save: settable("backup", saveRules(), {
     default: "",
-    help: "Writes `dbfilename` after so many seconds with so many changes, and at a stop. These saves take at most a tenth of the time. Empty: no rule.",
+    help: "Writes `dbfilename` after so many seconds with so many changes, and at a stop. These saves take at most a tenth of the time. Empty: no rule. If it is not given, Redis's default rules apply to a file that Redis has left.",
   }),
   "shutdown-on-sigterm": settable("backup", SHUTDOWN_WORDS, {
     default: "default",

@@ -23,8 +23,8 @@ const LAST_SETTLE_MS_MAX = 2000;
 /** After a save, the rules rest so many times as long as it took. */
 const REST_FACTOR = 9;
 const RETRY_MS = 5000;
-/** Redis's default rules. `appendonly yes` asks for them if there are no others, since it wants its AOF current. */
-const AOF_RULES: readonly SaveRule[] = [
+/** Redis's default rules. They keep the files current that Redis has left, since a job may copy those. */
+const REDIS_RULES: readonly SaveRule[] = [
   { seconds: 3600, changes: 1 },
   { seconds: 300, changes: 100 },
   { seconds: 60, changes: 10_000 },
@@ -49,6 +49,8 @@ export interface SavedFile {
   readonly sequence: number | undefined;
   /** Whether a save also renews an AOF of Redis. */
   readonly hasAof: boolean;
+  /** Whether the directory began with Redis's files. */
+  readonly isInherited: boolean;
 }
 
 export interface DumpWish {
@@ -205,8 +207,12 @@ export class Saves<Server extends SavingServer> {
   }
 
   get #rules(): readonly SaveRule[] {
-    const given = this.#writesFile ? this.#server().config.get("save") : [];
-    return given.length === 0 && this.renewsAof ? AOF_RULES : given;
+    if (!this.#writesFile) return [];
+    const { config } = this.#server();
+    const given = config.get("save");
+    // `save ""` turns off Redis's RDB file, but not its AOF.
+    const wantsFile = this.#file?.isInherited === true && !config.isSet("save");
+    return given.length === 0 && (wantsFile || this.renewsAof) ? REDIS_RULES : given;
   }
 
   /** The records that the file lacks. A node that has stepped down may also have fewer than its file. */

@@ -49,8 +49,7 @@ class SavingModel {
   #write(): string | undefined {
     this.writes.push(this.nowMs / 1000);
     this.nowMs += this.writeMs;
-    if (this.problem === undefined)
-      this.#file = { savedMs: 0, sequence: this.log.nextSequence, hasAof: false };
+    if (this.problem === undefined) this.#file = { ...fileOf(this.log.nextSequence), savedMs: 0 };
     return this.problem;
   }
 
@@ -73,7 +72,12 @@ class SavingModel {
   }
 }
 
-const fileOf = (sequence?: number, hasAof = false) => ({ savedMs: 5, sequence, hasAof });
+const fileOf = (sequence?: number, hasAof = false) => ({
+  savedMs: 5,
+  sequence,
+  hasAof,
+  isInherited: false,
+});
 
 test("lines of save add up, an empty one drops them, and CONFIG SET replaces them", () => {
   const config = Config.load({
@@ -112,6 +116,13 @@ test("after a start, the changes and the time are those of the file", async () =
 
 test("an AOF is kept current without a rule", async () => {
   expect(await new SavingModel("", fileOf(1, true)).runTo(61, 1000)).toEqual([60]);
+});
+
+test("a file that Redis has left is kept current by Redis's rules, unless save is set", async () => {
+  const inherited = { ...fileOf(1), isInherited: true };
+  expect(await new SavingModel("", inherited).runTo(61, 1000)).toEqual([60]);
+  expect(await new SavingModel("--save=", inherited).runTo(61, 1000)).toEqual([]);
+  expect(await new SavingModel("", fileOf(1)).runTo(61, 1000)).toEqual([]);
 });
 
 test("no rule and no stop saves a part of a copy", async () => {

@@ -14,17 +14,11 @@ import { copyPermissions, tryLink } from "../../base/disk/scratch-files.ts";
 import { measureFile, writeSmallFile } from "../../base/disk/whole-files.ts";
 import { DiskError } from "../../base/errors.ts";
 import type { Logger } from "../../base/logger.ts";
-import {
-  AOF_BASE,
-  AOF_MANIFEST,
-  KnownFiles,
-  type KnownFilesParts,
-} from "../../commands/dump/known-files.ts";
-import type { Config } from "../../config/config.ts";
 import type { ServerContext } from "../../execution/handler.ts";
 import type { DumpWish, DumpWriter, SavedFile } from "../../execution/saves.ts";
 import { describeFiles, type RedisFiles } from "../../rdb/redis-files.ts";
 import { dataFilesIn } from "../../store/directory/layout.ts";
+import { AOF_BASE, AOF_MANIFEST, KnownFiles, type KnownFilesParts } from "../files/known-files.ts";
 import { ExportError } from "./export-error.ts";
 import type { SnapshotExports } from "./snapshot-export.ts";
 
@@ -40,7 +34,6 @@ const STEP_BYTES = 4 << 20;
 const SPARE_DISK_BYTES = 16 * STEP_BYTES;
 
 export interface DumpFileParts extends KnownFilesParts {
-  readonly config: Config;
   readonly logger: Logger;
   readonly exports: Pick<SnapshotExports, "run">;
   /** Default: a hard link on the real disk. */
@@ -89,11 +82,12 @@ export class DumpFile implements DumpWriter<ServerContext> {
         savedMs: Math.min(...all.map(({ modifiedMs }) => modifiedMs)),
         sequence: sequences.size === 1 ? [...sequences][0] : undefined,
         hasAof: all.some(({ kind }) => kind === "aof"),
+        isInherited: this.#known.imports.isImported,
       };
     } catch (error) {
       if (!(error instanceof DiskError)) throw error;
       // The next save reports it.
-      return { savedMs: 0, sequence: undefined, hasAof: false };
+      return { savedMs: 0, sequence: undefined, hasAof: false, isInherited: false };
     }
   }
 

@@ -16,7 +16,6 @@ import type { File } from "../../base/disk/file-system.ts";
 import { CommandError } from "../../base/reply-errors.ts";
 import { DATABASE_COUNT_MAX } from "../../base/slots/database.ts";
 import { SLOT_COUNT } from "../../base/slots/slot.ts";
-import { ORIGIN_FIELD } from "../../commands/dump/known-files.ts";
 import { factsOf } from "../../commands/dump/value-codecs.ts";
 import { featuresOf, type ValueFacts, ValueWriter } from "../../commands/dump/value-writer.ts";
 import {
@@ -46,6 +45,7 @@ import type { ReadOnlyStore } from "../../store/open-read-only.ts";
 import type { Store } from "../../store/store.ts";
 import { PageContent } from "../../store/types/collections/page.ts";
 import { hasSparseParts } from "../../store/types/collections/root.ts";
+import { ORIGIN_FIELD } from "../files/known-files.ts";
 import { ExpiryCommands } from "./expiry-commands.ts";
 import { describeKey, ExportError } from "./export-error.ts";
 import type { ExportSource } from "./export-source.ts";

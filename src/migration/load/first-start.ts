@@ -6,13 +6,12 @@
  *                             └──── the next start deletes the store ◄── crash
  *
  * An import that fails deletes its store and IMPORTING, which leaves the directory as Redis had it. Any other start
- * is refused beside files that dkv has not read (commands/dump/known-files.ts).
+ * is refused beside files that dkv has not read (files/known-files.ts).
  */
 import type { FileSystem } from "../../base/disk/file-system.ts";
 import { DiskError, StartupError } from "../../base/errors.ts";
 import type { Logger } from "../../base/logger.ts";
 import { FIRST_SEQUENCE } from "../../base/record/record.ts";
-import { KnownFiles } from "../../commands/dump/known-files.ts";
 import type { Config } from "../../config/config.ts";
 import { followedSource } from "../../execution/following.ts";
 import {
@@ -26,6 +25,7 @@ import type { Server } from "../../server/server.ts";
 import { ImportMarker, type ImportRecord } from "../../store/directory/import-marker.ts";
 import { IMPORTING_FILE } from "../../store/directory/layout.ts";
 import type { Store } from "../../store/store.ts";
+import { KnownFiles } from "../files/known-files.ts";
 import { loadRedisFiles, reasonOfFailure } from "./first-start-load.ts";
 
 export interface FirstStartParts {

@@ -44,7 +44,7 @@ async function refusalAt(name: string): Promise<string> {
 test.skipIf(!HAS_REDIS).each(["no", "yes"])(
   "Redis with appendonly %s gets dkv's writes, and dkv then refuses its own old data",
   async (choice) => {
-    const flags = ["--appendonly", choice, ...(choice === "no" ? ["--save", "3600", "1"] : [])];
+    const flags = ["--appendonly", choice];
     mkdirSync(scene.path(choice));
     await withRedis(choice, flags, "SET balance 100");
     const trial = await loaded(await scene.dkv(choice, ...flags, ...QUICK));

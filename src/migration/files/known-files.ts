@@ -8,7 +8,7 @@
  */
 import { dirname, join } from "node:path";
 import type { File, FileSystem } from "../../base/disk/file-system.ts";
-import type { ServerContext } from "../../execution/handler.ts";
+import type { Config } from "../../config/config.ts";
 import { headFieldsOf } from "../../rdb/rdb-file.ts";
 import { findRedisFiles, type RedisFiles } from "../../rdb/redis-files.ts";
 import { ExportMarker } from "../../store/directory/export-marker.ts";
@@ -24,7 +24,7 @@ export const AOF_MANIFEST = `file ${AOF_BASE} seq 1 type b\n`;
 const EDGE_BYTES = 4096;
 
 export interface KnownFilesParts {
-  readonly config: ServerContext["config"];
+  readonly config: Config;
   readonly fileSystem: FileSystem;
   readonly directory: string;
 }
