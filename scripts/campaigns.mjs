@@ -1,8 +1,9 @@
 /** `npm run test:campaigns`: runs the campaigns that CI leaves out, and installs their programs from conda-forge. */
 import { spawnSync } from "node:child_process";
-import { existsSync, mkdirSync } from "node:fs";
+import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { MODULES, pathLookup } from "./locate-bun.cjs";
+import { previousProgram } from "./previous-release.mjs";
 import { installPackages, ROOT, say } from "./toolchain.mjs";
 
 /** Returns the folder that has `program`, after installing the packages if it is missing. */
@@ -26,18 +27,6 @@ function run(script, args = [], variables = {}) {
   const options = { cwd: ROOT, stdio: "inherit", env: { ...process.env, ...variables } };
   const { status, signal } = spawnSync(process.execPath, [`scripts/${script}`, ...args], options);
   if (status !== 0) throw new Error(`it ended with ${signal ?? status}; see its output above`);
-}
-
-/** Returns the program of an earlier commit, after building it if it is missing. */
-function built(commit) {
-  const folder = join(ROOT, "dist", commit);
-  const program = join(folder, "dist", "dkv");
-  if (existsSync(program)) return program;
-  mkdirSync(folder, { recursive: true });
-  const steps = `git archive ${commit} | tar -x -C "$0" && cd "$0" && npm run build`;
-  if (spawnSync("sh", ["-c", steps, folder], { cwd: ROOT, stdio: "inherit" }).status !== 0)
-    throw new Error(`cannot build commit ${commit}; see the messages above`);
-  return program;
 }
 
 const KUBERNETES = ["kubernetes-helm", "kubernetes-client", "kubernetes-server", "etcd"];
@@ -73,18 +62,21 @@ const CAMPAIGNS = {
       run("build.mjs");
       const previous = options.includes("--previous")
         ? []
-        : ["--previous", `${built("bec5563d")}.deb`];
+        : ["--previous", `${previousProgram()}.deb`];
       for (const flags of [
         ["--old-folder", "--whole-package", "--package", "dist/dkv.deb"],
+        ["--only", "set-up,certificates,gateways,replace"],
         ["--tls", "--disturb"],
       ])
         run("run-campaign.mjs", ["test/production/main.ts", ...flags, ...previous, ...options]);
     },
   },
   upgrade: {
-    about: "an upgrade from 0.11.0, the way back, and `cluster finalize`; needs git's history",
-    run: () =>
-      run("test.mjs", ["test/formats/way-back.long.ts"], { DKV_TEST_EARLIER: built("bec5563d") }),
+    about: "clusters of 0.14.0 that were set up by hand, under load; needs git's history",
+    run() {
+      previousProgram();
+      run("bun.mjs", ["test", "--timeout=900000", "./test/upgrade/main.ts"]);
+    },
   },
   sentinel: {
     about: "five client libraries through failovers, on dkv and on Redis",

@@ -2,6 +2,7 @@
 import { existsSync } from "node:fs";
 import { delimiter, join, resolve } from "node:path";
 import { parseArgs } from "node:util";
+import { previousCheckout } from "./previous-release.mjs";
 import {
   findBun,
   installMoto,
@@ -64,6 +65,7 @@ if (missing.length > 0) refuse(`Not found: ${missing.join(", ")}.`);
 installPackages({ dev: true });
 installNeeds("test");
 installMoto();
+previousCheckout();
 process.env.PATH = folders.join(delimiter);
 // The pods keep their usual ports, and no process outlasts the run.
 const apart = ["--unshare-net", "--unshare-pid", "--die-with-parent"];

@@ -1,5 +1,5 @@
 /** Makes a process the new release of way-back.long.ts, and lets it refuse FINALIZE, when it is preloaded. */
-if (process.env["DKV_TEST_EARLIER"] === undefined) await import("../support/later-release.ts");
+await import("../support/later-release.ts");
 
 const { COMMAND_HANDLERS } = await import("../../src/commands/all.ts");
 const refuse: (typeof COMMAND_HANDLERS)[string] = ({ reply }) =>

@@ -1,15 +1,17 @@
 /**
  * An upgrade, the way back, and `cluster finalize`, with real processes. The old release is today's, and the new one a made-up
- * later one. If DKV_TEST_EARLIER names the program of an earlier release, that is the old one, and today's the new one.
+ * later one.
  */
 import { afterEach, expect, setDefaultTimeout, test } from "bun:test";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { presencePath } from "../../src/cluster/coordination/paths.ts";
+import { loginsOf } from "../../src/cluster/coordination/zookeeper-access.ts";
 import { FORMAT_MAX } from "../../src/wal/frame.ts";
 import { connect, connected } from "../cluster/coordination/zookeeper-harness.ts";
 import {
   askAll,
+  CLUSTER_SECRET,
   type ClusterProcess,
   DkvCluster,
   type DkvClusterOptions,
@@ -21,11 +23,9 @@ import { TcpProxy } from "../support/tcp-proxy.ts";
 
 type Release = "old" | "new";
 
-const EARLIER = process.env["DKV_TEST_EARLIER"];
 const LATER_RELEASE = join(import.meta.dirname, "../support/later-release.ts");
-const NEW_FORMAT = EARLIER === undefined ? FORMAT_MAX + 1 : FORMAT_MAX;
+const NEW_FORMAT = FORMAT_MAX + 1;
 const CLOSED = /The way back to versions before \d+\.\d+\.\d+ is closed\./;
-const OLD_DKV = EARLIER === undefined ? DKV : [EARLIER];
 
 /** Writes of each type and kind of record. `#` stands for the round. */
 const WRITES = [
@@ -64,8 +64,7 @@ const portsTooOld = async () =>
     .sort();
 
 function launch(node: ClusterProcess, release: Release, flags: string[] = []): ClusterProcess {
-  node.program = release === "old" ? EARLIER : undefined;
-  node.preload = release === "new" && EARLIER === undefined ? LATER_RELEASE : undefined;
+  node.preload = release === "new" ? LATER_RELEASE : undefined;
   node.launch(flags);
   return node;
 }
@@ -165,7 +164,7 @@ test("an upgrade can be taken back until it is finalized, and the old release th
   await until("the old release has ended", async () => !last.isRunning);
   const words = `format ${NEW_FORMAT} is of a newer version of dkv`;
   expect(last.output).toContain(words);
-  expect((await runCommand([...OLD_DKV, "check", last.directory])).stdout).toContain(words);
+  expect((await runCommand([...DKV, "check", last.directory])).stdout).toContain(words);
   await change([last], "new");
 });
 
@@ -196,7 +195,9 @@ test("finalize waits for a node that answers but counts as down, as a restarted 
   cluster = await DkvCluster.start({ sets: 2, nodesPerSet: 1, writeQuorum: 1 });
   const [primary, absent] = cluster.nodes as [ClusterProcess, ClusterProcess];
   const path = presencePath(`${await absent.ask("CLUSTER", "MYID")}`);
-  const coordinator = connect(`127.0.0.1:${cluster.zookeeper.servers[0]!.clientPort}/dkv`);
+  const coordinator = connect(`127.0.0.1:${cluster.zookeeper.servers[0]!.clientPort}/dkv`, {
+    logins: loginsOf("", [CLUSTER_SECRET]),
+  });
   try {
     const presence = await (await connected(coordinator)).read(path);
     if (presence.kind !== "ok") throw new Error(`the presence is ${presence.kind}`);

@@ -108,10 +108,13 @@ export class ClusterProcess extends LocalProcess {
     mkdirSync(directory, { recursive: true });
   }
 
+  protected get dkv(): readonly string[] {
+    return this.program === undefined ? dkvWith(this.preload) : [this.program];
+  }
+
   /** Does not wait until it answers. */
   launch(flags: readonly string[] = []): void {
-    const dkv = this.program === undefined ? dkvWith(this.preload) : [this.program];
-    const words = [...dkv, "--port", `${this.port}`, "--dir", this.directory];
+    const words = [...this.dkv, "--port", `${this.port}`, "--dir", this.directory];
     const http = this.#hasHttp ? ["--http-port", `${this.httpPort}`] : [];
     const sentinel = this.hasSentinel ? ["--sentinel-port", `${this.sentinelPort}`] : [];
     const own = ["--peer-port", `${this.peerPort}`, ...http, ...sentinel, ...this.#flags, ...flags];
@@ -172,7 +175,7 @@ export class GatewayProcess extends ClusterProcess {
       "--dir",
       this.directory,
     ];
-    this.spawn([...dkvWith(this.preload), "gateway", ...own, ...this.#flags, ...flags]);
+    this.spawn([...this.dkv, "gateway", ...own, ...this.#flags, ...flags]);
   }
 
   async untilReady(): Promise<void> {
