@@ -18,7 +18,7 @@ import { existsSync, mkdtempSync, rmSync, statSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, resolve as resolvePath } from "node:path";
 import packageJson from "../package.json" with { type: "json" };
-import { configureGateway, gatewayHelp } from "./app/gateway/gateway-config.ts";
+import { gatewayHelp } from "./app/gateway/gateway-config.ts";
 import { takeDirectory } from "./app/node/data-directory.ts";
 import { divideMemory } from "./app/node/memory-plan.ts";
 import { openRing } from "./app/node/multiplexing.ts";
@@ -27,6 +27,7 @@ import { SecretReload } from "./app/node/secret-reload.ts";
 import { startStandalone } from "./app/node/standalone-node.ts";
 import { startStorageWorkers } from "./app/node/storage-workers.ts";
 import { TlsSetup } from "./app/node/tls-setup.ts";
+import { loadServerConfig, type ServerKind } from "./app/shared/server-config.ts";
 import { WarmUp } from "./app/warm-up/warm-up.ts";
 import { type Clock, SystemClock } from "./base/clock.ts";
 import { DiskFileSystem } from "./base/disk/file-system.ts";
@@ -44,11 +45,10 @@ import { keepPidFile } from "./base/process/pid-file.ts";
 import { ServiceManager } from "./base/process/service-manager.ts";
 import { widenPool } from "./base/process/thread-pool.ts";
 import { giveUpData } from "./cluster/node/leave-set.ts";
-import { Config, type ConfigSources, whyNoReload } from "./config/config.ts";
+import { type Config, type ConfigSources, whyNoReload } from "./config/config.ts";
 import { informationFor } from "./config/help.ts";
 import { LOADED_BYTES_MIN } from "./config/memory-limit.ts";
 import { firstSecretIn } from "./config/mistakes/misplaced-secrets.ts";
-import { refuseMissingPrerequisites } from "./config/mistakes/missing-protection.ts";
 import type { HttpPort, HttpPortOptions } from "./http/http-port.ts";
 import { passRedisFiles } from "./migration/load/first-start.ts";
 import { openTablesMax } from "./server/ports/admission.ts";
@@ -61,8 +61,6 @@ const EXIT_FAILURE = 1;
 const SERVER_NAMES = /(^|\/)(redis|valkey)-server$/;
 /** How the program is started, as help and hints show it: the launcher says what it is called. */
 const COMMAND = process.env["DKV_COMMAND"] ?? "dkv";
-
-type ServerKind = "server" | "gateway";
 
 /** The node that `config` describes. Its parts are made here, from the real clock, disk and network. */
 async function startNode(config: Config, parts: NodeParts): Promise<RunningNode> {
@@ -479,9 +477,7 @@ async function startServer(argv: readonly string[], kind: ServerKind = "server")
   stopCollectorTimer();
   hideSecrets(argv);
   const sources = { argv, environment: process.env };
-  const config = Config.load(sources);
-  if (kind === "gateway") configureGateway(config);
-  else refuseMissingPrerequisites(config);
+  const config = loadServerConfig(sources, kind);
   if (config.get("daemonize") && findServiceManager(config) === undefined) {
     if (argv[0] === "-")
       throw new StartupError(

@@ -66,6 +66,8 @@ export interface ConfigSources {
   readonly argv: readonly string[];
   readonly environment: Readonly<Record<string, string | undefined>>;
   readonly machine?: MachineView;
+  /** Returns the path at which this process finds an included file. Default: the one that is written. */
+  locate?(pattern: string): string;
 }
 
 type Listener<T> = (value: T) => void;
@@ -225,7 +227,7 @@ export class Config {
   static load(sources: ConfigSources): Config {
     const flags = readFlags(sources.argv);
     const environment = readEnvironment(sources.environment);
-    const fromFile = flags.file === undefined ? [] : readFileSource(flags.file);
+    const fromFile = flags.file === undefined ? [] : readFileSource(flags.file, sources.locate);
     const own = [...fromFile, ...environment.assignments, ...flags.assignments];
     const image = readImageVariables(sources.environment, imageModeOf(own), own);
     const config = new Config({

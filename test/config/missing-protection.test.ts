@@ -74,7 +74,7 @@ test.each([
   ["--write-quorum 2", "--cluster-enabled yes"],
   ["--cluster-mode plain", "--cluster-enabled yes"],
   ["--sentinel-port 26379", "--cluster-enabled yes"],
-  ["--backup-key-file backup.key", "--backup-to /backup"],
+  ["--backup-s3-credentials-file keys.txt", "--backup-to s3://bucket/dkv"],
   ["--backup-s3-endpoint s3.example", "--backup-to="],
 ])("%s is refused without %s", (flag, other) => {
   expect(() => start({}, flag)).toThrow(`but ${/\w[\w-]+/.exec(other)![0]} (DKV_`);

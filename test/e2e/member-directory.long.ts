@@ -97,20 +97,26 @@ test.skipIf(MISSING !== "")(
   },
 );
 
-test.skipIf(MISSING !== "")("a set keeps its shape, and its nodes say so once", async () => {
-  const warning = "its replica set was formed with other values";
-  const count = () => member.output.split(warning).length - 1;
-  member.launch(["--replication-factor", "3"]);
-  await until("it has been said", () => Promise.resolve(count() > 0));
-  // The document is read every two seconds.
-  await Bun.sleep(2500);
-  expect(count()).toBe(1);
-  const line = member.output.split("\n").find((each) => each.includes(warning));
-  expect(JSON.parse(line!)).toMatchObject({
-    configured: { replicationFactor: 3, writeQuorum: 2 },
-    formed: { replicationFactor: 2, writeQuorum: 2 },
-  });
-});
+test.skipIf(MISSING !== "")(
+  "a set keeps its shape: a member that asks for more is refused, and for less says so once",
+  async () => {
+    const warning = "its replica set was formed with other values";
+    const count = () => member.output.split(warning).length - 1;
+    member.launch(["--replication-factor", "3"]);
+    expect(await member.exited()).toBe(1);
+    expect(member.output).toContain("Set replication-factor 2.");
+    member.launch(["--write-quorum", "1"]);
+    await until("it has been said", () => Promise.resolve(count() > 0));
+    // The document is read every two seconds.
+    await Bun.sleep(2500);
+    expect(count()).toBe(1);
+    const line = member.output.split("\n").find((each) => each.includes(warning));
+    expect(JSON.parse(line!)).toMatchObject({
+      configured: { replicationFactor: 2, writeQuorum: 1 },
+      formed: { replicationFactor: 2, writeQuorum: 2 },
+    });
+  },
+);
 
 test.skipIf(MISSING !== "")(
   "a node that slept while a copy took its place ends, and its directory is refused from then on",

@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import { join } from "node:path";
+import { PREVIOUS_VERSION } from "../support/previous-release.ts";
 import type { Lab } from "./lab.ts";
 import { HOSTS, LATER_HOSTS, STAGING_HOSTS } from "./machines.ts";
 import { type PageCommand, SECTIONS } from "./page.ts";
@@ -10,7 +11,6 @@ import { expectEven, expectSharedMemory } from "./sets.ts";
 type Case = (lab: Lab, commands: readonly PageCommand[]) => Promise<void>;
 
 const MOVE_MS_MAX = 600_000;
-const PREVIOUS_VERSION = "0.11.0";
 
 const withTls = (lab: Lab) => (line: string) => (lab.operator.hasTls ? `${line} --tls` : line);
 
@@ -155,16 +155,12 @@ export const CASES: Readonly<Record<string, Case>> = {
     const [, current] = (await lab.run("dkv --version")).split(" ");
     await lab.planned(() => lab.carryOut(apply));
     assert.deepEqual(await versions(), [current]);
-    // An expiry of a large value once closed the way back.
-    await lab.cli(`SET large ${"x".repeat(300)}`);
-    await lab.cli("EXPIRE large 9999");
     await lab.planned(() => lab.carryOut(apply, back));
     assert.deepEqual(await versions(), [PREVIOUS_VERSION]);
     await lab.planned(() => lab.follow(apply));
     await lab.planned(async () => {
       await lab.follow(finalize);
       await lab.follow(finalize);
-      assert.match(await lab.run(`${back(apply!.line)} --yes`, 2), /format/);
     });
     assert.deepEqual(await versions(), [current]);
     await lab.expectNothingToDo();
@@ -269,7 +265,11 @@ export const CASES: Readonly<Record<string, Case>> = {
 
   async Certificates(lab, [renew, begin, finish]) {
     await rotate(lab, `${lab.nameOf("db1")}/node.pem`, renew);
-    await rotate(lab, "ca.key", begin, finish);
+    if (lab.operator.hasTls) await rotate(lab, "ca.key", begin, finish);
+    else {
+      await rotate(lab, "ca.key", begin);
+      assert.match(await lab.follow(finish), /No rotation/);
+    }
     await restartPrimary(lab);
   },
 

@@ -4,10 +4,13 @@
  *
  * They take password and CA from the operator's folder at their start, and again at `reread`.
  */
+
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import { join } from "node:path";
 import { Redis } from "ioredis";
+import { connectionOf } from "../../src/tools/apply/folder/folder-connection.ts";
+import { readFolder } from "../../src/tools/apply/folder/folder-store.ts";
 
 const WRITE_PAUSE_MS = 200;
 const LOGIN_PAUSE_MS = 400;
@@ -63,7 +66,7 @@ export class Load {
     const ca = join(this.#folder, "ca.pem");
     return {
       password: fs.readFileSync(join(this.#folder, "password"), "utf8").trim(),
-      ...(fs.existsSync(ca) && { tls: { ca: fs.readFileSync(ca) } }),
+      ...(connectionOf(readFolder(this.#folder)).tls && { tls: { ca: fs.readFileSync(ca) } }),
     };
   }
 

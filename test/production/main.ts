@@ -11,7 +11,7 @@
  *     --addresses           addresses in place of the names
  *     --program FILE        a built dkv to pack, in place of dist/dkv
  *     --package FILE        a package in place of that; the operator runs its dkv
- *     --previous FILE       the package of 0.11.0, for the part `upgrade` and --old-folder
+ *     --previous FILE       the package of 0.14.0, for the part `upgrade` and --old-folder
  *     --zookeeper FOLDER    a release of ZooKeeper for /opt/zookeeper; otherwise Debian's runs
  */
 import assert from "node:assert/strict";
@@ -118,8 +118,8 @@ function chooseParts(): string[] {
   const named = flags.only?.split(",") ?? Object.keys(PARTS);
   const unknown = named.find((name) => !Object.hasOwn(PARTS, name));
   assert(unknown === undefined, `there is no part ${unknown}; expected ${Object.keys(PARTS)}`);
-  if (flags.tls || !named.includes("certificates")) return named;
-  console.log("certificates: left out without --tls");
+  if (flags.tls || !flags["old-folder"] || !named.includes("certificates")) return named;
+  console.log("certificates: left out with --old-folder, unless it has --tls");
   return named.filter((name) => name !== "certificates");
 }
 

@@ -61,9 +61,9 @@ describe("docs/production.md", () => {
       if (command.name() !== "rotate") return [];
       return `${command.args[0]}${command.opts()["finish"] ? " --finish" : ""}`;
     });
-    // A pause that only some folders need is on the page of gateways.
+    // The pause of the secret is only for some gateways, and is on their page.
     const rotations = ROTATIONS.flatMap(({ name, pause }) =>
-      pause === undefined || pause.isNeeded !== undefined ? name : [name, `${name} --finish`],
+      pause === undefined || name === "secret" ? name : [name, `${name} --finish`],
     );
     expect(new Set(named)).toEqual(new Set([...PROCEDURES.map(({ name }) => name), ...rotations]));
   });

@@ -183,8 +183,11 @@ export async function modeOf(server: ZookeeperProcess): Promise<string | undefin
 
 /** Returns the answer to a four-letter word; empty if there is none. */
 export function askWord(
-  server: Pick<ZookeeperProcess, "clientAddress" | "clientPort"> &
-    Partial<Pick<ZookeeperProcess, "certificate">>,
+  server: Pick<ZookeeperProcess, "clientAddress" | "clientPort"> & {
+    readonly certificate?: Pick<TestCertificate, "cert" | "key" | "authorityFile"> | undefined;
+    /** The name in the server's certificate, if that lacks the address. */
+    readonly name?: string;
+  },
   word: string,
   waitMs = 1000,
 ): Promise<string> {
@@ -197,6 +200,7 @@ export function askWord(
         ? net.connect(place)
         : tls.connect({
             ...place,
+            ...(server.name !== undefined && { servername: server.name }),
             cert: own.cert,
             key: own.key,
             ca: readFileSync(own.authorityFile),

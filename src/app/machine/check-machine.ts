@@ -12,9 +12,10 @@ import { DiskError, StartupError } from "../../base/errors.ts";
 import { UNLOGGED } from "../../base/logger.ts";
 import type { LocalSystem } from "../../base/process/local-system.ts";
 import { bytesText } from "../../base/text/figures.ts";
-import { readKept } from "../../cluster/orphan/kept-documents.ts";
+import { type KeptContent, readKept } from "../../cluster/orphan/kept-documents.ts";
 import { LOADED_BYTES_MIN, memoryLimitBytes, thisMachine } from "../../config/memory-limit.ts";
 import { WEIGHTS } from "../../health/rule.ts";
+import { refuseUnreadInCluster } from "../../migration/load/first-start.ts";
 import { GATEWAY_FILE, PLACES, targetOf } from "../../tools/setup/machine-files.ts";
 import {
   endsStart,
@@ -24,6 +25,7 @@ import {
 } from "../../tools/setup/machine-findings.ts";
 import { nodesAt } from "../../tools/setup/machine-nodes.ts";
 import { ToolError } from "../../tools/tool-error.ts";
+import { requireCopies } from "../node/cluster-settings.ts";
 import { checkBackup } from "./backup-place.ts";
 import { DkvSettings, refusedSettings } from "./dkv-settings.ts";
 import { checkFolder } from "./folder.ts";
@@ -88,9 +90,11 @@ async function checkServices(
   const sound = checked.flatMap((it) =>
     isGateway || it.findings.some(endsStart) ? [] : (it.settings ?? []),
   );
-  const segmentBytes = Math.max(0, ...sound.map((it) => segmentBytesOf(it, fileSystem)));
+  const kept = sound.map((it) => keptBy(it, fileSystem));
+  const segmentBytes = Math.max(0, ...kept.map((it) => it?.cluster.segmentBytes ?? 0));
   const all = [
     ...sound.flatMap((it) => it.checkSegments(segmentBytes)),
+    ...sound.flatMap((it, at) => checkData(it, kept[at], fileSystem)),
     ...reports.flatMap(({ findings }) => findings),
     ...checkMemory(checked.flatMap((each) => each.settings ?? [])),
     ...checkPorts(
@@ -107,15 +111,29 @@ async function checkServices(
   return { findings, host, directories };
 }
 
-/** Returns the size in the cluster whose data the node has; 0 if that is not known. */
-function segmentBytesOf({ config }: DkvSettings, fileSystem: FileSystem): number {
+/** Returns the documents of the cluster whose data the node has; undefined if they are not known. */
+function keptBy({ config }: DkvSettings, fileSystem: FileSystem): KeptContent | undefined {
   try {
-    const kept = readKept({ fileSystem, directory: config.get("dir"), logger: UNLOGGED });
-    return kept?.cluster.segmentBytes ?? 0;
+    return readKept({ fileSystem, directory: config.get("dir"), logger: UNLOGGED });
   } catch (error) {
     if (!(error instanceof DiskError)) throw error;
-    return 0;
+    return undefined;
   }
+}
+
+/** Runs the steps of a node's start that compare the settings with its directory. */
+function checkData(
+  settings: DkvSettings,
+  kept: KeptContent | undefined,
+  fileSystem: FileSystem,
+): MachineFinding[] {
+  const { config } = settings;
+  if (!config.get("cluster-enabled")) return [];
+  const place = { config, fileSystem, directory: config.get("dir"), isReadOnly: true };
+  return [
+    ...settings.attempt("settings-refused", () => requireCopies(config, kept)),
+    ...settings.attempt("directory-unusable", () => refuseUnreadInCluster(place)),
+  ];
 }
 
 /** Each node would start, and the kernel would end some under load. */
@@ -168,7 +186,11 @@ async function checkDkv(
     (name) => settings.fileOf(name) ?? [],
   );
   const ofNode = () => [
-    checkDirectory(settings.fileOf("dir")!, service, machine, settings.config.get("min-free-disk")),
+    checkDirectory(settings.fileOf("dir")!, service, machine, {
+      freeBytesMin: settings.config.get("min-free-disk"),
+      // `install` and `apply` make it when they first start the node.
+      mustExist: service.isEnabled && settings.namesDirectory,
+    }),
     checkBackup(settings, service, machine),
   ];
   const places = await gather([
@@ -192,7 +214,10 @@ async function checkZookeeper(
   const places = await gather([
     ...settings.files.map((file) => checkReadable(file, service, machine)),
     ...settings.directories.map((each) =>
-      checkDirectory(each, service, machine, ZOOKEEPER_FREE_BYTES_MIN),
+      checkDirectory(each, service, machine, {
+        freeBytesMin: ZOOKEEPER_FREE_BYTES_MIN,
+        mustExist: false,
+      }),
     ),
   ]);
   if (places.some(endsStart)) return { findings: places };

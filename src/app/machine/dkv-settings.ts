@@ -26,6 +26,7 @@ import { openRing } from "../node/multiplexing.ts";
 import { zookeeperTls } from "../node/open-coordinator.ts";
 import { TlsSetup } from "../node/tls-setup.ts";
 import { backupPlace } from "../shared/backup-options.ts";
+import { loadServerConfig } from "../shared/server-config.ts";
 import { checkExpiry, checkTrust } from "./certificate-trust.ts";
 import type { Machine, Named, NamedFile, NamedPort } from "./machine.ts";
 
@@ -35,6 +36,11 @@ const WRITTEN: readonly string[] = ["dir", "logfile", "unixsocket", "pidfile", "
 const SECRET_FILE = /key-file|secret-file|credentials-file|aclfile/;
 const CERTIFICATE_FILES = ["tls-cert-file", "tls-client-cert-file", "tls-ca-cert-file"];
 const CORRECT = "Correct that in the file.";
+
+const REMEDIES: Partial<Record<MachineFindingName, string>> = {
+  "settings-refused": CORRECT,
+  "directory-unusable": "Until then the node does not start.",
+};
 
 const canonical = ({ name }: Assignment) => lookUp(name)?.name ?? name.toLowerCase();
 
@@ -53,6 +59,8 @@ export class DkvSettings {
   readonly variables: Readonly<Record<string, string>>;
   /** Of its first file, as the service sees it. */
   readonly path: string;
+  /** Whether a file has `dir`. The server then does not make it. */
+  readonly namesDirectory: boolean;
   readonly #machine: Machine;
   readonly #file: string;
   readonly #lines: readonly Assignment[];
@@ -65,11 +73,14 @@ export class DkvSettings {
     this.#machine = machine;
     this.variables = variables;
     this.#file = machine.locate(this.path);
+    const locate = (pattern: string) => machine.locateIncluded(pattern);
+    const sources = { argv: [this.#file], environment: variables, locate };
+    const given = loadServerConfig(sources, machine.isGateway ? "gateway" : "server");
     this.#lines = [
-      ...readFileSource(this.#file, (pattern) => machine.locateIncluded(pattern)),
+      ...readFileSource(this.#file, locate),
       ...readEnvironment(variables).assignments,
     ];
-    const given = Config.of(this.#lines);
+    this.namesDirectory = given.originOf("dir")?.isInFile === true;
     this.#paths.set("dir", resolve(PLACES.home, this.#lineOf("dir")?.args[0] ?? PLACES.data));
     for (const line of this.#lines) this.#notePath(line, given);
     const located = [...this.#paths].map(
@@ -255,8 +266,7 @@ export class DkvSettings {
       if (!(error instanceof StartupError)) throw error;
       if (error.message.startsWith("FATAL")) return [refusedSettings(error)];
       const text = `${this.#placesIn(error.message)}: ${error.message}`;
-      const remedy =
-        name === "settings-refused" ? CORRECT : "Replace the file, or correct that line.";
+      const remedy = REMEDIES[name] ?? "Replace the file, or correct that line.";
       return [machineFinding(name, text, remedy)];
     }
   }

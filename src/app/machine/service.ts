@@ -11,7 +11,7 @@ import { ToolError } from "../../tools/tool-error.ts";
 
 export const LOOK_MS = 10_000;
 const PROPERTIES =
-  "Environment,EnvironmentFiles,ProtectSystem,ProtectHome,PrivateTmp,ReadWritePaths,StateDirectory,LogsDirectory,RuntimeDirectory";
+  "Environment,EnvironmentFiles,ProtectSystem,ProtectHome,PrivateTmp,ReadWritePaths,StateDirectory,LogsDirectory,RuntimeDirectory,UnitFileState";
 const OWN_DIRECTORIES = {
   StateDirectory: "/var/lib",
   LogsDirectory: "/var/log",
@@ -78,6 +78,11 @@ export class Service {
     return Object.fromEntries([...assignmentsOf(this.#words("Environment")), ...fromFiles]);
   }
 
+  /** Whether it starts at a boot. */
+  get isEnabled(): boolean {
+    return this.#words("UnitFileState")[0] === "enabled";
+  }
+
   /** Returns the line of the unit that hides the path from the service, if one does. */
   hiddenBy(path: string): string | undefined {
     const hides = ([name, directories]: [string, string[]]) =>
@@ -99,11 +104,7 @@ export class Service {
 
   /** Runs a program as the service's user. Returns undefined if it hangs. */
   run(...words: string[]): Promise<ProgramResult | undefined> {
-    const asUser = ["setpriv", `--reuid=${this.name}`, `--regid=${this.name}`, "--init-groups"];
-    return this.#system.runWithin(
-      [...(this.userId === undefined ? [] : asUser), ...words],
-      LOOK_MS,
-    );
+    return this.#system.runWithin(this.#system.wordsAs(this.name, words), LOOK_MS);
   }
 
   /** Looks for foreign files down to `depth`. Returns undefined if the file system does not answer. */

@@ -68,18 +68,24 @@ export function whyUnwritable(
   ];
 }
 
-/** Checks a directory of data, which the service makes if it is missing. */
+/** Checks a directory of data. Unless it `mustExist`, it is made before the service starts. */
 export async function checkDirectory(
   directory: NamedFile,
   service: Service,
   machine: Machine,
-  freeBytesMin: number,
+  { freeBytesMin, mustExist }: { readonly freeBytesMin: number; readonly mustExist: boolean },
 ): Promise<MachineFinding[]> {
-  const view = await service.viewDirectory(machine.locate(directory.path), 2);
+  const path = machine.locate(directory.path);
+  const view = await service.viewDirectory(path, 2);
   if (view === undefined)
     return [machineFinding("directory-unusable", `${about(directory)} ${NO_ANSWER}`, MEND_MOUNT)];
   const problem = whyUnwritable(directory, view, service);
   if (problem !== undefined) return [machineFinding("directory-unusable", ...problem)];
+  if (mustExist && view.found !== path) {
+    const make = `install -d -m 0700 -o ${service.name} -g ${service.name} ${shellWord(directory.path)}`;
+    const remedy = `Mount its disk. If its data is lost, run: ${make}`;
+    return [machineFinding("directory-unusable", `${about(directory)} is missing`, remedy)];
+  }
   if (!(view.freeBytes < freeBytesMin)) return [];
   const text = `${about(directory)} has ${view.freeBytes} bytes free, and writes need ${freeBytesMin}`;
   return [machineFinding("little-disk-space", text, "Make room on that disk.")];

@@ -10,7 +10,7 @@
 
 import type { Archiver } from "../../backup/archiver/archiver.ts";
 import type { Timer } from "../../base/clock.ts";
-import type { Logger } from "../../base/logger.ts";
+import { type Logger, UNLOGGED } from "../../base/logger.ts";
 import { hostNames } from "../../base/net/host-names.ts";
 import { knowsSecretLogin } from "../../base/record/formats.ts";
 import type { Coordinator } from "../../cluster/coordination/coordinator.ts";
@@ -28,6 +28,7 @@ import { ReplicationView } from "../../cluster/node/replication-view.ts";
 import { SickDiskWatch } from "../../cluster/node/sick-disk.ts";
 import { TransportPeers } from "../../cluster/node/transport-peers.ts";
 import { usageOf } from "../../cluster/node/unused-directory.ts";
+import { readKept } from "../../cluster/orphan/kept-documents.ts";
 import type { ReplicationOptions } from "../../cluster/replication/options.ts";
 import type { TopologySet } from "../../cluster/topology.ts";
 import { nodesOf } from "../../cluster/topology.ts";
@@ -50,7 +51,12 @@ import {
   refuseLoginsWithoutSecret,
 } from "../shared/cluster-secret.ts";
 import { watchBackup } from "./backup-watch.ts";
-import { announcedSentinelPort, type NodeSettings, preferenceOf } from "./cluster-settings.ts";
+import {
+  announcedSentinelPort,
+  type NodeSettings,
+  preferenceOf,
+  requireCopies,
+} from "./cluster-settings.ts";
 import { FullDiskHandover } from "./full-disk.ts";
 import { MemoryKeeper } from "./memory-keeper.ts";
 import { divideMemory } from "./memory-plan.ts";
@@ -227,6 +233,7 @@ export class ClusterServer implements RunningNode {
     const { clock, config, fileSystem, directory, host, random } = this.#parts;
     const { shape, replication, announced } = settings;
     const founderLog = await inspectOwnData(storeOptions(this.#parts), shape.mode ?? "sharded");
+    requireCopies(config, readKept({ fileSystem, directory, logger: UNLOGGED }));
     this.#parts.config.freeze("appendfsync", FIXED_POLICY);
     this.#warnOf(settings);
     this.#warnOfOpenLinks(settings);

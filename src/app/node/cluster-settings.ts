@@ -8,6 +8,7 @@ import {
 import type { SetShape } from "../../cluster/formation/placement.ts";
 import { FRAME_BYTES_MAX } from "../../cluster/member/frame-shipper.ts";
 import type { WriterPreference } from "../../cluster/node/candidacy.ts";
+import type { KeptContent } from "../../cluster/orphan/kept-documents.ts";
 import {
   DEFAULT_REPLICATION_OPTIONS,
   type ReplicationOptions,
@@ -243,6 +244,21 @@ function shapeOf(config: Config): SetShape {
     writeQuorum,
     ...(config.get("machine-nodes") > 1 && { sharesMachines: true }),
   };
+}
+
+/** A set keeps the copies that it was formed with. Throws StartupError if the directives ask for more than the node's set has. */
+export function requireCopies(config: ConfigValues, kept: KeptContent | undefined): void {
+  if (kept?.own === undefined) return;
+  const { replicationFactor, writeQuorum, targetQuorum = writeQuorum } = kept.own.document;
+  const formed = [
+    ["replication-factor", replicationFactor],
+    ["write-quorum", targetQuorum],
+  ] as const;
+  for (const [name, count] of formed)
+    if (config.isGiven(name) && config.get(name) > count)
+      throw new StartupError(
+        `${name} is ${config.get(name)}, but this node's replica set was formed with ${count}, and keeps that. Set ${name} ${count}. For more copies, move the keys to a new set or cluster (docs/cluster.md)`,
+      );
 }
 
 /** Heartbeats renew the lease, so several of them must fit into it. */

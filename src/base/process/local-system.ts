@@ -28,6 +28,12 @@ export class LocalSystem {
     return isSuccess && /^\d+$/.test(output) ? Number(output) : undefined;
   }
 
+  /** Returns the command line that runs `words` as this user and its group; `words` itself if there is no such user. */
+  wordsAs(name: string, words: readonly string[]): readonly string[] {
+    if (this.userIdOf(name) === undefined) return words;
+    return ["setpriv", `--reuid=${name}`, `--regid=${name}`, "--init-groups", ...words];
+  }
+
   holdersOf(port: number): PortHolder[] {
     return holdersOfPort(port);
   }

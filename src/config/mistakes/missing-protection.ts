@@ -23,7 +23,8 @@ const PREREQUISITES: readonly (readonly [DirectiveName, string, readonly Directi
   [
     "backup-to",
     'this server would have no backup. Add backup-to with the repository; or backup-to "" for none',
-    ["backup-key-file", "backup-s3-endpoint", "backup-s3-credentials-file", "backup-s3-role"],
+    // Not backup-key-file: `cluster init` gives every machine a key, for a backup that may come later.
+    ["backup-s3-endpoint", "backup-s3-credentials-file", "backup-s3-role"],
   ],
 ];
 

@@ -28,11 +28,16 @@ import type { Store } from "../../store/store.ts";
 import { KnownFiles } from "../files/known-files.ts";
 import { loadRedisFiles, reasonOfFailure } from "./first-start-load.ts";
 
-export interface FirstStartParts {
+interface PlaceParts {
   readonly config: Config;
-  readonly logger: Logger;
   readonly fileSystem: FileSystem;
   readonly directory: string;
+  /** For a check beside the running server: nothing is written. */
+  readonly isReadOnly?: boolean;
+}
+
+export interface FirstStartParts extends PlaceParts {
+  readonly logger: Logger;
   random(bytes: number): Uint8Array;
 }
 
@@ -48,7 +53,7 @@ function findAll(parts: FirstStartParts): RedisFiles[][] {
     .filter((found) => found.length > 0);
 }
 
-function fingerprintsOf(parts: FirstStartParts, all: readonly RedisFiles[]): string[] {
+function fingerprintsOf(parts: PlaceParts, all: readonly RedisFiles[]): string[] {
   const known = new KnownFiles(parts);
   return all.map((files) => known.fingerprintOf(files));
 }
@@ -85,7 +90,8 @@ function reading<T>(read: () => T): T {
 }
 
 /** A full disk must not stop a start: the next one tries again. */
-function tryToRemember(parts: FirstStartParts, record: ImportRecord): void {
+function tryToRemember(parts: PlaceParts, record: ImportRecord): void {
+  if (parts.isReadOnly === true) return;
   try {
     markerOf(parts).remember(record);
   } catch (error) {
@@ -97,7 +103,7 @@ function tryToRemember(parts: FirstStartParts, record: ImportRecord): void {
  * Throws StartupError beside files that dkv has neither read nor written. An import of dkv 0.14 has left no fingerprints, so there
  * a file counts as read if it is older than that import, and than the store's last write.
  */
-function refuseUnread(parts: FirstStartParts, advice: string, lastWriteMs = Infinity): void {
+function refuseUnread(parts: PlaceParts, advice: string, lastWriteMs = Infinity): void {
   const known = new KnownFiles(parts);
   const { imports } = known;
   const unread = reading(() => {
@@ -128,7 +134,7 @@ function checkMaster(store: Store, parts: FirstStartParts): void {
     );
 }
 
-function markerOf({ fileSystem, directory }: FirstStartParts): ImportMarker {
+function markerOf({ fileSystem, directory }: PlaceParts): ImportMarker {
   return new ImportMarker(fileSystem, directory);
 }
 
@@ -149,6 +155,11 @@ function interrupted({ directory }: FirstStartParts, advice: string): StartupErr
 export function passRedisFiles(parts: FirstStartParts): void {
   if (!hasStoreToKeep(parts) && markerOf(parts).isImporting)
     throw interrupted(parts, "Finish it with cluster-enabled no");
+  refuseUnreadInCluster(parts);
+}
+
+/** Throws StartupError. */
+export function refuseUnreadInCluster(parts: PlaceParts): void {
   refuseUnread(
     parts,
     "A node of a cluster imports no files, so move them away. To keep their data, give them to dkv import once the cluster runs",

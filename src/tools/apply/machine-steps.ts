@@ -1,6 +1,6 @@
 /** The steps that change one machine. `cluster apply` runs them through SSH, and `cluster install --update` on the machine itself. */
 import { FORMATS, formatOfVersion } from "../../base/record/formats.ts";
-import { endsStart, findingText } from "../setup/machine-findings.ts";
+import { endsStart, findingText, type MachineFindingName } from "../setup/machine-findings.ts";
 import { EXIT_FAILED, ToolError } from "../tool-error.ts";
 import type { MachineFolder } from "./folder/cluster-folder.ts";
 import type { MachineService } from "./folder/services.ts";
@@ -14,7 +14,7 @@ import { requireKnownCommands, requireNodes } from "./refusals.ts";
 /** The part of a ProcedureContext that needs no cluster. */
 export interface MachineContext extends Pick<ProcedureContext, "sessions" | "debian"> {
   readonly site: Pick<Site, "say">;
-  readonly flags: Pick<RunFlags, "despite">;
+  readonly flags: Pick<RunFlags, "despite" | "dryRun">;
 }
 
 export const sessionOf = ({ sessions }: MachineContext, { host }: MachineFolder): MachineSession =>
@@ -78,6 +78,42 @@ export function packageSteps(
       run,
     },
   ];
+}
+
+/** These findings need nothing that the package or a later step brings. */
+const OF_SETTINGS: readonly MachineFindingName[] = [
+  "folder-incomplete",
+  "settings-refused",
+  "tls-files-refused",
+  "certificate-untrusted",
+];
+
+/**
+ * Has the program that will run judge the settings, where no step would do so first: on an empty machine, and in a dry run.
+ * Throws ToolError with the obstacles of all machines.
+ */
+export async function requireStartable(
+  context: MachineContext,
+  changes: readonly MachineChange[],
+): Promise<void> {
+  const { debian, flags } = context;
+  const obstacles: string[] = [];
+  for (const { machine, state, needsPackage, services } of changes) {
+    const isChanged = needsPackage || services.some(({ files }) => files.size > 0);
+    const isDue = state.version === undefined ? needsPackage : flags.dryRun === true && isChanged;
+    if (!isDue) continue;
+    const findings = await sessionOf(context, machine).checkFiles(
+      machine,
+      needsPackage ? debian : undefined,
+    );
+    for (const each of findings)
+      if (OF_SETTINGS.includes(each.name) && !flags.despite?.includes(each.name))
+        obstacles.push(findingText(each));
+  }
+  if (obstacles.length > 0)
+    throw new ToolError(obstacles.join("\n"), {
+      hint: "No machine was changed. Correct that, and run this command again.",
+    });
 }
 
 /** Returns the steps up to `check --local`. They install the package only on a machine that has none. Throws ToolError. */

@@ -8,6 +8,8 @@ import { differingPaths, readFolder, storeRecord } from "./folder/folder-store.t
 import { anyGatewayWords, requireNoneLeftOut } from "./gateways.ts";
 import { readPackage } from "./machine/debian-package.ts";
 import { MachineLostError, type MachineSession } from "./machine/machine-session.ts";
+import { compareMachine } from "./machine-change.ts";
+import { requireStartable } from "./machine-steps.ts";
 import type {
   Procedure,
   ProcedureContext,
@@ -104,6 +106,12 @@ async function carryOut<Flags extends RunFlags>(
   requireVisibleRoles(context);
   const plan = await procedure.plan(context);
   const isEmpty = plan.steps.length === 0;
+  const { folder, states } = context;
+  const answering = isEmpty ? [] : folder.machines.filter(({ host }) => states.has(host));
+  await requireStartable(
+    context,
+    answering.map((each) => compareMachine(each, states.get(each.host)!, context)),
+  );
   remindOfRotation(procedure, context);
   printPlan(plan, site);
   if (isEmpty) site.say("Nothing to do: the machines match the folder.");

@@ -6,7 +6,7 @@ import { MachineFolder } from "./folder/cluster-folder.ts";
 import { readMachineFiles } from "./folder/folder-store.ts";
 import { readPackage } from "./machine/debian-package.ts";
 import { compareMachine, isAddedNode, type ServiceChange } from "./machine-change.ts";
-import { installSteps, requireProgram, startStep } from "./machine-steps.ts";
+import { installSteps, requireProgram, requireStartable, startStep } from "./machine-steps.ts";
 import { realSite, type SiteEnvironment } from "./real-site.ts";
 import { requireOwnMachine } from "./refusals.ts";
 import { printPlan, runSteps } from "./run-procedure.ts";
@@ -40,7 +40,12 @@ export async function updateMachine(
   const debian = flags.package === undefined ? undefined : readPackage(flags.package, system);
   const session = await site.openSession(machine.host);
   try {
-    const context = { site, flags: {}, debian, sessions: new Map([[machine.host, session]]) };
+    const context = {
+      site,
+      flags: { dryRun: flags.dryRun === true },
+      debian,
+      sessions: new Map([[machine.host, session]]),
+    };
     const state = await session.observe(machine);
     requireOwnMachine(machine, state);
     requireProgram(context, machine.host, state);
@@ -54,6 +59,7 @@ export async function updateMachine(
         work === undefined || work === "check" ? [] : startStep(context, machine, service, work),
       );
     const steps = [...installSteps(context, change), ...starts];
+    await requireStartable(context, [change]);
     printPlan({ notes: [], steps }, site);
     if (steps.length === 0) return site.say("Unchanged: this machine matches its folder.");
     if (flags.dryRun === true) return site.say("Unchanged: this was a dry run.");

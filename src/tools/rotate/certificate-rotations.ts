@@ -64,7 +64,7 @@ function requireStart({ folder, flags }: RotateContext): void {
     });
   if (certifiedMachines(folder).length === 0)
     throw new ToolError(`${folder.path} has no certificates`, {
-      hint: "Only a folder of dkv cluster init --tls has them.",
+      hint: "A folder of dkv 0.14.0 or earlier has them only with --tls. To turn TLS on: docs/tls.md.",
     });
   const { publicKey } = authorityOf(folder, "ca.key");
   const foreign = certifiedMachines(folder).find(
@@ -142,6 +142,14 @@ function without(text: string, { fingerprint256 }: X509Certificate): string {
   );
 }
 
+const hasTlsClients = ({ folders }: ClusterFolder) =>
+  folders.some(
+    ({ endpoint, settings }) =>
+      endpoint.isTls || ["http-tls", "sentinel-tls"].some((name) => settings.get(name) === "yes"),
+  );
+
+const hasOwnEnsemble = (folder: ClusterFolder) => folder.machinesWith("zookeeper").length === 0;
+
 export const CA: Rotation = {
   name: "ca",
   mends: MENDS,
@@ -183,17 +191,19 @@ export const CA: Rotation = {
   ],
   pause: {
     round: 1,
+    isNeeded: (folder) =>
+      hasTlsClients(folder) || hasOwnEnsemble(folder) || folder.machine(ANY_GATEWAY) !== undefined,
     words: (folder) => [
-      `${join(folder.path, "ca.pem")} has the old CA and the new one now. Give it to all that connect: applications, HAProxy, Prometheus and browsers.`,
-      ...(folder.machinesWith("zookeeper").length > 0
-        ? []
-        : ["If your ZooKeeper checks the nodes' certificates, it needs the file, too."]),
+      `${join(folder.path, "ca.pem")} has the old CA and the new one now.${hasTlsClients(folder) ? " Give it to all that connect: applications, HAProxy, Prometheus and browsers." : ""}`,
+      ...(hasOwnEnsemble(folder)
+        ? ["If your ZooKeeper checks the nodes' certificates, it needs the file, too."]
+        : []),
     ],
   },
-  end: ({ folder: { path } }) => ({
+  end: ({ folder }) => ({
     edits: [["ca.key.also", undefined]],
     words: [
-      `${join(path, "ca.pem")} has only the new CA now. Give it to the clients, so that they no longer trust the old one.`,
+      `${join(folder.path, "ca.pem")} has only the new CA now. ${hasTlsClients(folder) ? "Give it to the clients, so that they no longer trust the old one." : "Clients need no change."}`,
     ],
   }),
 };

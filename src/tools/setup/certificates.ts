@@ -53,7 +53,7 @@ function makePair(system: LocalSystem, options: readonly string[], authority?: K
     ]);
     if (!result.isSuccess)
       throw new ToolError(`cannot make a certificate: ${result.output}`, {
-        hint: "Install OpenSSL 3, which --tls needs.",
+        hint: "Install OpenSSL 3.",
       });
     return { certificate: system.read(certificate), key: system.read(key) };
   });

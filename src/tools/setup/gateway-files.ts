@@ -13,7 +13,7 @@ const textOf = (lines: readonly Assignment[]) =>
 
 const isSecret = ({ name }: Assignment) => lookUp(name)?.isSecret ?? directiveOf(name) === "user";
 
-/** With TLS, the caller replaces node.key and node.pem. */
+/** The caller replaces node.key and node.pem. */
 export function gatewayFiles(
   host: string,
   nodeFiles: ReadonlyMap<string, Buffer>,

@@ -40,7 +40,7 @@ export function initCluster(plan: SetupPlan, system: LocalSystem): void {
     });
   system.createDirectory(plan.out, (out) => {
     writeFolders({ ...plan, out }, system);
-    if (plan.tls) writeCertificates({ ...plan, out }, system);
+    writeCertificates({ ...plan, out }, system);
     writeGateways({ ...plan, out }, system);
   });
 }
@@ -121,17 +121,14 @@ function writeCertificates(plan: SetupPlan, system: LocalSystem): void {
   }
 }
 
-function writeGateways({ out, hosts, gateways = [], tls }: SetupPlan, system: LocalSystem): void {
+function writeGateways({ out, hosts, gateways = [] }: SetupPlan, system: LocalSystem): void {
   const read = (...path: string[]) => system.read(join(out, ...path));
   const names = system.list(join(out, hosts[0]!));
   const nodeFiles = new Map(names.map((name) => [name, read(hosts[0]!, name)]));
   for (const host of gateways) {
-    const files = gatewayFiles(host, nodeFiles);
-    if (tls) {
-      const authority = { certificate: read("ca.pem"), key: read("ca.key") };
-      const { certificate, key } = signCertificate(system, authority, namesOfMachine(host));
-      files.set("node.pem", certificate).set("node.key", key);
-    }
+    const authority = { certificate: read("ca.pem"), key: read("ca.key") };
+    const { certificate, key } = signCertificate(system, authority, namesOfMachine(host));
+    const files = gatewayFiles(host, nodeFiles).set("node.pem", certificate).set("node.key", key);
     system.makeDirectory(join(out, host));
     for (const [name, content] of files) system.create(join(out, host, name), content);
   }
@@ -146,9 +143,8 @@ export function stepsAfterInit(plan: SetupPlan, command: string): string {
     sets > 1 &&
       `The cluster is sharded: applications need a gateway or a cluster client, and a common {tag} for the keys of one command.\nEach machine runs dkv@1 to dkv@${sets}. Prometheus needs each of their ports as a target.\nTheir data is in ${PLACES.data}, data-2 and so on: mount the disk at ${PLACES.home}, or set dir in dkv.conf and in each further node's file.`,
     plan.backupTo === undefined && "There is no backup yet: set backup-to in each dkv.conf.",
-    tls &&
-      zookeeper !== undefined &&
-      "The link to your ZooKeeper has no TLS yet: set zookeeper-tls and its files in each dkv.conf.",
+    zookeeper !== undefined &&
+      `The link to your ZooKeeper has no TLS yet: set zookeeper-tls and its files in each dkv.conf.${tls ? " Without that line, no node starts." : ""}`,
     gateways.includes(ANY_GATEWAY) &&
       `${ANY_GATEWAY} is for any number of hosts that apply does not manage. Each needs dkv.deb and a copy.`,
   ].filter(Boolean);

@@ -9,6 +9,8 @@ import { GATEWAY_FILE, PLACES, targetOf } from "./machine-files.ts";
 import { endsStart, findingText, type MachineChecker } from "./machine-findings.ts";
 import { nodesAt } from "./machine-nodes.ts";
 
+const MKDIR_MS = 10_000;
+
 interface Installation {
   readonly folder: string;
   readonly addressCheck: boolean;
@@ -42,6 +44,7 @@ export async function installMachine(
   if (hasZookeeper)
     refuseOtherData(join(PLACES.zookeeperData, "version-2"), targetOf("zoo.cfg"), system);
 
+  for (const directory of directories ?? []) await makeDataDirectory(directory, system);
   for (const { target, content } of files) system.create(target, content, "group");
   const units = [
     ...(hasZookeeper ? ["dkv-zookeeper"] : []),
@@ -62,6 +65,16 @@ export async function installMachine(
   return `${files.map(({ target }) => `Wrote ${target}\n`).join("")}Starting ${new Intl.ListFormat("en-GB").format(units)}, now and at each boot. A new cluster serves once all three machines run.
 The log: journalctl ${units.map((unit) => `-u ${unit}`).join(" ")}
 ${findings.map((finding) => `Warning: ${findingText(finding)}\n`).join("")}`;
+}
+
+/** The user dkv makes it, whom NFS may allow more than root. */
+async function makeDataDirectory(directory: string, system: LocalSystem): Promise<void> {
+  const words = ["mkdir", "-p", "-m", "0700", system.pathOf(directory)];
+  const result = await system.runWithin(system.wordsAs("dkv", words), MKDIR_MS);
+  if (result?.isSuccess !== true)
+    throw new ToolError(`cannot make ${directory}: ${result?.output ?? "no answer"}`, {
+      hint: "Make it for the user dkv, and run this command again.",
+    });
 }
 
 /** The two would share secrets.conf, the certificate and the port. */

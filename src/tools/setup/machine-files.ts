@@ -43,6 +43,7 @@ export interface SetupPlan {
   readonly hosts: readonly string[];
   /** The folder to create. */
   readonly out: string;
+  /** Whether the ports of clients have TLS. The links between the machines always have. */
   readonly tls?: boolean;
   /** An existing ensemble. Undefined: each machine runs a server. */
   readonly zookeeper?: string;
@@ -84,7 +85,6 @@ export function dkvConf(plan: SetupPlan, index: number): string {
   return framed(`# Edit this file in the folder of dkv cluster init, and run: dkv cluster apply
 include secrets.conf
 dir ${PLACES.data}
-redis-compatibility 8
 
 port ${plan.tls ? 0 : PORTS.client}
 peer-port ${PORTS.peer}
@@ -102,24 +102,28 @@ zookeeper ${quoteArgument(plan.zookeeper ?? `${servers.join(",")}/dkv`)}
 
 ${backup}
 backup-key-file ${PLACES.settings}/backup.key
-${plan.tls ? tlsDirectives(plan) : ""}`);
+
+${linkTls(plan)}${plan.tls ? CLIENT_TLS : ""}`);
 }
 
-function tlsDirectives(plan: SetupPlan): string {
-  return `
-tls-port ${PORTS.client}
-tls-cert-file ${PLACES.settings}/node.pem
+/** The operator's own ensemble needs a CA that only the operator has. With TLS for clients, a node starts only once that is decided. */
+function linkTls({ zookeeper, tls }: SetupPlan): string {
+  return `tls-cert-file ${PLACES.settings}/node.pem
 tls-key-file ${PLACES.settings}/node.key
 tls-ca-cert-file ${PLACES.settings}/ca.pem
-# Clients log in by password, on the console too.
+# Clients log in by password.
 tls-auth-clients no
-http-console yes
 tls-cluster yes
-sentinel-tls yes
-http-tls yes
-zookeeper-tls ${plan.zookeeper === undefined ? "yes" : "no"}
+${tls ? "" : "tls-migrate no\n"}${zookeeper === undefined ? "" : "# "}zookeeper-tls yes
 `;
 }
+
+const CLIENT_TLS = `
+tls-port ${PORTS.client}
+sentinel-tls yes
+http-tls yes
+http-console yes
+`;
 
 export function secretsConf(password: string, makeSecret: () => string): string {
   return framed(`requirepass ${password}
@@ -143,7 +147,7 @@ client.certReload=true
 ssl.hostnameVerification=false
 ssl.quorum.hostnameVerification=false`;
 
-export function zooCfg({ hosts, tls }: SetupPlan, own: number): string {
+export function zooCfg({ hosts }: SetupPlan, own: number): string {
   const servers = hosts
     .with(own, "0.0.0.0")
     .map((host, index) => `server.${index + 1}=${withPort(host, PORTS.quorum)}:${PORTS.election}`);
@@ -161,6 +165,6 @@ maxSessionTimeout=40000
 tcpKeepAlive=true
 autopurge.purgeInterval=24
 admin.enableServer=false
-${tls ? ZOOKEEPER_TLS : `clientPort=${PORTS.zookeeper}`}
+${ZOOKEEPER_TLS}
 `);
 }

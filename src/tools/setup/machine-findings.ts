@@ -2,7 +2,10 @@
 import type { LocalSystem } from "../../base/process/local-system.ts";
 import type { Finding, Weight } from "../../health/rule.ts";
 
-/** `critical`: a service cannot start or join the others, or the backup cannot begin. `warning`: they start, but are at risk. */
+/**
+ * `critical`: a service cannot start or join the others, the backup would not outlast the machine, or a secret is open to all users.
+ * `warning`: they start, but are at risk.
+ */
 export const MACHINE_FINDINGS = {
   "folder-incomplete": "critical",
   "settings-refused": "critical",
@@ -16,12 +19,12 @@ export const MACHINE_FINDINGS = {
   "file-unreadable": "critical",
   "directory-unusable": "critical",
   "backup-directory-unusable": "critical",
+  "backup-not-mounted": "critical",
+  "secret-exposed": "critical",
   "certificate-expiring": "warning",
   "backup-unreadable": "warning",
-  "backup-not-mounted": "warning",
   "zookeeper-too-small": "warning",
   "little-disk-space": "warning",
-  "secret-exposed": "warning",
   "setting-ignored": "notice",
   "zookeeper-outdated": "notice",
 } as const satisfies Record<string, Weight>;

@@ -56,7 +56,10 @@ function addInit(cluster: Command, environment: SetupEnvironment): void {
       `replica sets on these machines, a process for each, to use more cores; 2 to ${SETS_MAX} make a sharded cluster (default: 1)`,
       setsArgument,
     )
-    .option("--tls", "make a CA and certificates, and use TLS on every port; needs OpenSSL 3")
+    .option(
+      "--tls",
+      "give the ports of clients TLS, too; the links between the machines always have it",
+    )
     .option(
       "--zookeeper <address>",
       "use this ensemble, and run none: host:port,…/path",
@@ -74,7 +77,7 @@ function addInit(cluster: Command, environment: SetupEnvironment): void {
     .addHelpText(
       "after",
       `
-It connects to nothing and overwrites nothing. \`cluster apply\` then sets the machines up.
+It needs OpenSSL 3, connects to nothing and overwrites nothing. \`cluster apply\` then sets the machines up.
 Exit status: 0 written, 2 nothing was written.
 
 Examples:

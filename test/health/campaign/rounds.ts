@@ -6,6 +6,7 @@
  * `check` is wrong if it passes and one of those steps fails, or if it does not pass with only harmless faults, or none.
  */
 import * as fs from "node:fs";
+import { readFileSync } from "node:fs";
 import { holdsWithin } from "../../../scripts/start/waiting.ts";
 import { SystemClock } from "../../../src/base/clock.ts";
 import { decodeReply, itemsOf } from "../../../src/tools/client/reply-value.ts";
@@ -139,8 +140,16 @@ export class Rounds {
 
   /** A primary that has survived writes without ZooKeeper, so the writes do not show this. */
   async #hasQuorum(machines: readonly SiteMachine[]): Promise<boolean> {
-    const ask = ({ name }: SiteMachine) =>
-      askWord({ clientAddress: this.#site.network.addressOf(name), clientPort: 2181 }, "srvr");
+    const ask = ({ name, disk }: SiteMachine) => {
+      const read = (file: string) => readFileSync(`${disk}/etc/${file}`, "utf8");
+      const certificate = {
+        cert: read("node.pem"),
+        key: read("node.key"),
+        authorityFile: `${disk}/etc/ca.pem`,
+      };
+      const clientAddress = this.#site.network.addressOf(name);
+      return askWord({ clientAddress, clientPort: 2181, certificate, name }, "srvr");
+    };
     const answers = (await Promise.all(machines.map(ask))).join();
     return /Mode: leader/.test(answers) && /Mode: follower/.test(answers);
   }

@@ -72,12 +72,12 @@ export class SiteMachine {
   #install(): void {
     const { disk } = this;
     const { work, mount } = this.#site;
-    shell(`cp -r ${work}/dkv-cluster/${this.name} ${disk}/etc; mkdir ${disk}/zookeeper
+    shell(`cp -r ${work}/dkv-cluster/${this.name} ${disk}/etc; mkdir ${disk}/zookeeper ${disk}/data
       mv ${disk}/etc/myid ${disk}/zookeeper; touch ${disk}/zookeeper/initialize`);
     for (const [file, more] of Object.entries({ "dkv.conf": MORE_SETTINGS, "zoo.cfg": "" })) {
       const text = fs
         .readFileSync(`${disk}/etc/${file}`, "utf8")
-        .replaceAll("/etc/dkv/", `${work}/disk/etc/`)
+        .replaceAll(/\/etc\/dkv(-zookeeper)?\//g, `${work}/disk/etc/`)
         .replace("/var/lib/dkv-zookeeper", `${work}/disk/zookeeper`)
         .replace("/var/lib/dkv", `${work}/disk`)
         .replace("/var/backups/dkv", mount);

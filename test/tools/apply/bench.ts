@@ -48,6 +48,9 @@ export interface Outcome {
   readonly site: ModelSite;
 }
 
+/** `isInClear`: as a folder of 0.14.0 without --tls. */
+export type BenchPlan = Partial<SetupPlan> & { readonly isInClear?: boolean };
+
 export class Bench {
   readonly path = join(fs.mkdtempSync(scratchPath("bench-")), "dkv-cluster");
   world: World = emptyWorld([...HOSTS, ...LATER_HOSTS, ...APP_HOSTS]);
@@ -56,24 +59,33 @@ export class Bench {
   answer = true;
 
   /** The machines are empty. */
-  static afterInit(plan: Partial<SetupPlan> = {}): Bench {
+  static afterInit(plan: BenchPlan = {}): Bench {
     const bench = new Bench();
     initCluster(
       { hosts: HOSTS, out: bench.path, backupTo: "/var/backups/dkv/main", ...plan },
       new LocalSystem(),
     );
-    // Most cases install releases that lack the level of a new folder.
-    for (const file of new Bun.Glob("*/{dkv,gateway}.conf").scanSync(bench.path))
-      bench.edit(file, (text) => withDirective(text, "redis-compatibility", "7.4"));
+    if (plan.isInClear === true) bench.#removeTls();
     return bench;
   }
 
-  static async serving(version = NEW, plan: Partial<SetupPlan> = {}): Promise<Bench> {
+  static async serving(version = NEW, plan: BenchPlan = {}): Promise<Bench> {
     const bench = Bench.afterInit(plan);
     const { exitCode, text } = await bench.apply({ package: packageOf(version) });
     if (exitCode !== 0) throw new Error(text);
     bench.world.begun.fill("earlier");
     return bench;
+  }
+
+  #removeTls(): void {
+    const filesLike = (pattern: string) => [...new Bun.Glob(pattern).scanSync(this.path)];
+    for (const file of filesLike("**/{*.pem,ca.key,node.key}")) fs.rmSync(join(this.path, file));
+    for (const file of filesLike("*/{*.conf,zoo.cfg}"))
+      this.edit(file, (text) =>
+        text
+          .replace(/^(tls-|zookeeper-tls|ssl|serverCnxnFactory|client\.).*\n/gm, "")
+          .replace("secureClientPort", "clientPort"),
+      );
   }
 
   copy(): Bench {

@@ -223,8 +223,7 @@ describe("cluster apply refuses", () => {
     "ssl.keyStore.type=PKCS12",
     "ssl.keyStore.password=hunter2",
   ])("to work without ZooKeeper's roles, which %s hides", async (line) => {
-    const secure = `secureClientPort=2181\nserverCnxnFactory=netty\nssl.keyStore.location=/a.pem\n${line}`;
-    bench.edit("db2/zoo.cfg", (text) => text.replace("clientPort=2181", secure));
+    bench.edit("db2/zoo.cfg", (text) => `${text}${line}\n`);
     const text = await expectRefusal({}, "in the quorum", "clientPortAddress=127.0.0.1");
     expect(text).toMatch(/db2\/zoo.cfg:\d+: /);
     expect(text).not.toContain("hunter2");
@@ -235,6 +234,18 @@ describe("cluster apply refuses", () => {
     await expectRefusal({ restore: true }, "/etc/dkv-zookeeper/zoo.cfg:", "install --update db2");
     machine("db2").files["zoo.cfg"] = fs.readFileSync(join(bench.path, "db2/zoo.cfg"), "latin1");
     await expectEnd(bench.apply(), 0, "Nothing to do");
+  });
+
+  test("settings that would end a start, on all machines at once, and before it touches an empty one", async () => {
+    const breakTwo = () => bench.set("replicaof", "no one", ["db2", "db3"]);
+    breakTwo();
+    expect(
+      await expectRefusal({ dryRun: true }, "db2/dkv.conf", "No machine was changed"),
+    ).toContain("db3/dkv.conf");
+    bench = Bench.afterInit();
+    breakTwo();
+    await expectRefusal({ package: packageOf(NEW) }, "db2/dkv.conf", "No machine was changed");
+    expect(HOSTS.map((host) => machine(host).version)).toEqual([undefined, undefined, undefined]);
   });
 
   test("to install a package if the format has risen while the operator read the plan", async () => {

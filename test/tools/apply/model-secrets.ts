@@ -62,7 +62,9 @@ export function refusalsOf(world: World, { password, ca }: ModelSecrets["clients
       ...(acceptedBy(node, "sentinel-password").includes(password)
         ? []
         : [`${node.host}'s Sentinel port refuses`]),
-      ...(trusts(ca, identityOf(node)) ? [] : [`${node.host} is not trusted`]),
+      ...(!loadedBy(node).endpoint.isTls || trusts(ca, identityOf(node))
+        ? []
+        : [`${node.host} is not trusted`]),
     ];
   });
 }

@@ -1,10 +1,12 @@
 /** A Site that acts on the world of model.ts, for one run of a procedure. It can kill that run, or cut its connections. */
+
 import { checkZooCfg } from "../../../src/app/machine/zookeeper-settings.ts";
 import type { Timer } from "../../../src/base/clock.ts";
 import { LocalSystem } from "../../../src/base/process/local-system.ts";
 import type { CheckObstacle, ClusterAccess } from "../../../src/tools/apply/cluster-access.ts";
 import type { MachineFolder } from "../../../src/tools/apply/folder/cluster-folder.ts";
 import type { MachineService } from "../../../src/tools/apply/folder/services.ts";
+import type { DebianPackage } from "../../../src/tools/apply/machine/debian-package.ts";
 import type { MachineRescue } from "../../../src/tools/apply/machine/machine-rescue.ts";
 import {
   MachineLostError,
@@ -113,9 +115,12 @@ function lookingMethods(world: World, machine: ModelMachine) {
       applied: new Map(Object.entries(machine.applied)),
       services: new Map(services.map((each) => [each.unit, observeService(world, machine, each)])),
     }),
-    checkFiles({ backupDirectory }: MachineFolder) {
-      if (machine.version === undefined)
+    checkFiles({ backupDirectory, settings }: MachineFolder, debian?: DebianPackage) {
+      if ((debian?.version ?? machine.version) === undefined)
         throw new Error(`${machine.host} has no program to check with`);
+      const refused = settings.lineOf("replicaof");
+      if (refused !== undefined)
+        return [machineFinding("settings-refused", `${refused.place}: not in a cluster`, "")];
       if (backupDirectory === undefined || machine.canWriteBackup) return [];
       return [
         machineFinding("backup-directory-unusable", `dkv cannot write ${backupDirectory}`, ""),

@@ -161,8 +161,16 @@ test("an old copy of the folder takes no secret back", async () => {
   expect((await stale.apply({ restore: true })).text).toContain("another secret than the running");
 });
 
+test("the CA changes without a pause if only the machines trust it", async () => {
+  const bench = await servingWithClients({ gateways: ["app1"] });
+  const before = fs.readFileSync(join(bench.path, "ca.key"), "utf8");
+  expect(await rotate(bench, "ca")).toContain("Clients need no change");
+  expect(fs.readFileSync(join(bench.path, "ca.key"), "utf8")).not.toBe(before);
+  expect(bench.world.outages).toEqual([]);
+});
+
 test("a rotation refuses a folder that the nodes do not run", async () => {
-  const bench = await servingWithClients();
+  const bench = await servingWithClients({ isInClear: true });
   await expectRefusal(bench, "ca", "has no certificates");
   await expectRefusal(bench, "password", "has this password", credentialsOf(bench));
   const edited = bench.copy();

@@ -4,8 +4,7 @@ import { X509Certificate } from "node:crypto";
 import { readFolder } from "../../../src/tools/apply/folder/folder-store.ts";
 import { ROTATIONS } from "../../../src/tools/rotate/rotate-command.ts";
 import { procedureOf, type RotateFlags } from "../../../src/tools/rotate/rotation.ts";
-import type { SetupPlan } from "../../../src/tools/setup/machine-files.ts";
-import { Bench, HOSTS, NEW } from "../apply/bench.ts";
+import { Bench, type BenchPlan, HOSTS, NEW } from "../apply/bench.ts";
 import { ASK_GATEWAY, hashOf, opensBackup, REKEY, refusalsOf } from "../apply/model-secrets.ts";
 import type { Scenario } from "../apply/scenarios.ts";
 
@@ -19,7 +18,7 @@ export function credentialsOf({ path }: Bench) {
   return { password: folder.text("password")!.slice(0, -1), ca: folder.text("ca.pem") };
 }
 
-export async function servingWithClients(plan: Partial<SetupPlan> = {}, version = NEW) {
+export async function servingWithClients(plan: BenchPlan = {}, version = NEW) {
   const bench = await Bench.serving(version, plan);
   const backupKey = readFolder(bench.path).text("backup.key")!.trim();
   bench.world.secrets = { clients: credentialsOf(bench), backupKey };

@@ -145,6 +145,9 @@ const CAUSES: Record<MachineFindingName, readonly Row[]> = {
   "settings-refused": [
     [/dkv.conf:<end>: write-quorum 4 is more than/, add("dkv.conf", "write-quorum 4")],
     [/secrets.conf:<end>: 'port .*wrong number/, add("secrets.conf", "port 1 # one")],
+    [/zookeeper is set, but cluster-enabled/, swap("dkv.conf", "cluster-enabled yes", "")],
+    [/needs a secret/, swap("secrets.conf", /^cluster-secret .*/m, "")],
+    [/DKV_ACLFILE is empty/, set({ units: new Map([["dkv", "Environment=DKV_ACLFILE="]]) })],
     [/dkv.conf:<end>: replicaof is for/, add("dkv.conf", "replicaof 192.0.2.9 6379")],
     [/dkv.conf:<end>: ZooKeeper: expected/, add("dkv.conf", "zookeeper zk:port")],
     [/dkv.conf:<end>: .*user declaration/, add("dkv.conf", "user app on +nonsense")],
@@ -247,6 +250,14 @@ const CAUSES: Record<MachineFindingName, readonly Row[]> = {
   ],
   "secret-exposed": [[/secrets.conf has a secret/, chmod("secrets.conf", 0o644), "installed"]],
   "directory-unusable": [
+    [/has not read .*dump.rdb/, put("/var/lib/dkv/data/dump.rdb", "REDIS0009"), "installed"],
+    [
+      /dkv.conf:<end>: dir .*unmounted is missing/,
+      all(
+        add("dkv.conf", "dir /var/lib/dkv/unmounted"),
+        set({ units: new Map([["dkv", "UnitFileState=enabled"]]) }),
+      ),
+    ],
     [/dkv.conf:<dir>: .* cannot write in/, chmod("/var/lib/dkv", 0o555)],
     [/zoo.cfg:<dataDir>: .* cannot write in/, chmod("/var/lib/dkv-zookeeper", 0o555)],
     [

@@ -132,6 +132,33 @@ describe("cluster init", () => {
     }
   });
 
+  test("gives the links between the machines TLS, which clients and MIGRATE do not see", async () => {
+    await init(...HOSTS, "--gateways", "app1");
+    expect((await install()).status).toBe(0);
+    expect(machine.exists("/var/lib/dkv/data")).toBe(true);
+    for (const [host, file] of [
+      [HOSTS[1]!, "dkv.conf"],
+      ["app1", "gateway.conf"],
+    ] as const) {
+      const config = Config.load({ argv: [join(out, host, file)], environment: {} });
+      expect(Object.fromEntries(config.match(["*port", "*tls", "tls-*"]))).toMatchObject({
+        ...{ port: "6379", "tls-port": "0", "http-tls": "no", "sentinel-tls": "no" },
+        ...{ "tls-cluster": "yes", "zookeeper-tls": "yes", "tls-migrate": "no" },
+      });
+      expect(
+        new X509Certificate(read(host, "node.pem")).checkIssued(
+          new X509Certificate(read("ca.pem")),
+        ),
+      ).toBeTruthy();
+    }
+    expect(read(HOSTS[1]!, "zoo.cfg")).toContain("\nsslQuorum=true\n");
+  });
+
+  test("leaves it to the operator whether TLS for clients does without TLS to its own ZooKeeper", async () => {
+    await init(...HOSTS, "--tls", "--zookeeper", "zk1/dkv");
+    expect(await install()).toEqual(ending(2, "Set zookeeper-tls yes"));
+  });
+
   test("makes four different secrets, prints none, and lets no other user read them", async () => {
     const { text } = await init(...HOSTS);
     const config = configIn(join(out, HOSTS[0]!));
@@ -237,8 +264,16 @@ describe("cluster install", () => {
     machine.put("/var/lib/dkv/data/lost+found");
     expect((await install()).status).toBe(0);
     const places = {
-      "/etc/dkv": ["backup.key", "credentials", "dkv.conf", "secrets.conf"],
-      "/etc/dkv-zookeeper": ["zoo.cfg"],
+      "/etc/dkv": [
+        "backup.key",
+        "ca.pem",
+        "credentials",
+        "dkv.conf",
+        "node.key",
+        "node.pem",
+        "secrets.conf",
+      ],
+      "/etc/dkv-zookeeper": ["zoo.cfg", "zookeeper-ca.pem", "zookeeper.pem"],
       "/var/lib/dkv-zookeeper": ["myid"],
     };
     for (const [place, names] of Object.entries(places)) {
@@ -272,8 +307,10 @@ describe("cluster install", () => {
   test("accepts a named file that the machine has, an empty added one, and paths in comments", async () => {
     await init(...HOSTS);
     machine.put("/etc/dkv/aws");
+    fs.chmodSync(machine.pathOf("/etc/dkv/aws"), 0o640);
     fs.writeFileSync(ownFile("users.acl"), "");
-    const lines = "backup-s3-credentials-file /etc/dkv/aws\r\n # aclfile /etc/dkv/none\r\n";
+    const lines =
+      "backup-to ''\r\nbackup-s3-credentials-file /etc/dkv/aws\r\n # aclfile /etc/dkv/none\r\n";
     fs.appendFileSync(ownFile("dkv.conf"), lines);
     expect(await install()).toEqual(ending(0, "Starting"));
   });
@@ -382,5 +419,5 @@ test("init and install can be repeated after a kill, and remove its drafts", asy
 
   machine.put(`/etc/dkv/${draft!.replace("out", "dkv.conf")}`);
   expect((await install()).status).toBe(0);
-  expect(machine.list("/etc/dkv")).toEqual(["backup.key", "dkv.conf", "secrets.conf"]);
+  expect(machine.list("/etc/dkv").filter((name) => name.startsWith("."))).toEqual([]);
 });

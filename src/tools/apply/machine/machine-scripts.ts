@@ -1,5 +1,5 @@
 /**
- * The scripts that run on a machine, as root. They need only Debian's essential programs, systemd and, with TLS, OpenSSL.
+ * The scripts that run on a machine, as root. They need only Debian's essential programs, systemd and OpenSSL.
  * Each gets its values as arguments, so that those stay text. A failing one says why on standard error.
  */
 
@@ -122,8 +122,13 @@ done
 mkdir -p "$(dirname "$record")"; printf %s "$applied" >"$record.new"; sync "$record.new"; mv "$record.new" "$record"
 printf %s "$kept"`;
 
-/** ACTION UNIT OWED_FILE. A restart waits for the stop, so that no later check takes the former process for the new one. */
-export const CONTROL = `case $1 in
+/**
+ * ACTION UNIT OWED_FILE DATA. A restart waits for the stop, so that no later check takes the former process for the new one.
+ * Only a start makes a node's directory DATA: a service that runs without it lacks its disk.
+ */
+export const CONTROL = `${AS}
+if [ "$1" = start ] && [ -n "$4" ]; then as dkv mkdir -p -m 0700 "$4"; fi
+case $1 in
   disable) case $(systemctl show -P UnitFileState "$2") in enabled*) systemctl disable --quiet "$2"; sync /etc/systemd/system/*.wants 2>/dev/null || : ;; esac ;&
   stop) [ "$(systemctl show -P ActiveState "$2")" = inactive ] || systemctl stop "$2"; exit ;;
   reload) systemctl reload "$2" ;;

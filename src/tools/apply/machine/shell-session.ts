@@ -262,8 +262,11 @@ export class ShellSession implements MachineSession {
     return (await this.#run(scripts.UPDATE_FILES, args, { input })) || undefined;
   }
 
-  async control(action: ServiceAction, { unit }: MachineService): Promise<void> {
-    await this.#run(scripts.CONTROL, [action, unit, this.#owedFile(unit)], { limitMs: CHECK_MS });
+  async control(action: ServiceAction, service: MachineService): Promise<void> {
+    const { unit, kind, dataDirectory } = service;
+    const data = kind === "node" ? this.#pathOf(dataDirectory!) : "";
+    const args = [action, unit, this.#owedFile(unit), data];
+    await this.#run(scripts.CONTROL, args, { limitMs: CHECK_MS });
   }
 
   async settle({ unit }: MachineService): Promise<void> {
