@@ -73,12 +73,10 @@ spec:
           labelSelector: { matchLabels: { app: dkv } }
       affinity:
         podAntiAffinity:
-          # `required…` where there are at least as many machines as nodes.
-          preferredDuringSchedulingIgnoredDuringExecution:
-            - weight: 100
-              podAffinityTerm:
-                topologyKey: kubernetes.io/hostname
-                labelSelector: { matchLabels: { app: dkv } }
+          # Each node needs a machine of its own: a lost machine must not take two copies of a write.
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector: { matchLabels: { app: dkv } }
       containers:
         - name: dkv
           image: dkv:local
@@ -88,8 +86,6 @@ spec:
               value: zookeeper-0.zookeeper:2181,zookeeper-1.zookeeper:2181,zookeeper-2.zookeeper:2181/dkv
             - { name: DKV_REPLICATION_FACTOR, value: "3" }
             - { name: DKV_WRITE_QUORUM, value: "2" }
-            - { name: DKV_REDIS_COMPATIBILITY, value: "7.4" }
-            - { name: DKV_IMAGE_VARIABLES, value: apply }
             - { name: DKV_CLUSTER_SECRET_FILE, value: /run/secrets/dkv/cluster-secret }
             - { name: DKV_REQUIREPASS_FILE, value: /run/secrets/dkv/password }
             - { name: DKV_DIR, value: /data/dkv }

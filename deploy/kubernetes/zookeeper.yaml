@@ -15,6 +15,21 @@ spec:
     - { name: peer, port: 2888 }
     - { name: election, port: 3888 }
 ---
+# The servers ask each other for no login. Only nodes and gateways reach the ports for clients.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: zookeeper
+spec:
+  podSelector: { matchLabels: { app: zookeeper } }
+  policyTypes: [Ingress]
+  ingress:
+    - from: [{ podSelector: { matchLabels: { app: zookeeper } } }]
+    - from:
+        - podSelector: { matchLabels: { app: dkv } }
+        - podSelector: { matchLabels: { dkv/gateway: dkv } }
+      ports: [{ port: 2181 }, { port: 2281 }]
+---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -47,11 +62,9 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       affinity:
         podAntiAffinity:
-          preferredDuringSchedulingIgnoredDuringExecution:
-            - weight: 100
-              podAffinityTerm:
-                topologyKey: kubernetes.io/hostname
-                labelSelector: { matchLabels: { app: zookeeper } }
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector: { matchLabels: { app: zookeeper } }
       containers:
         - name: zookeeper
           image: zookeeper:3.9.4

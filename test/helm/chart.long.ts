@@ -91,6 +91,10 @@ const ACCEPTED: [string, object][] = [
     "a given ensemble with TLS",
     { zookeeper: { servers: ENSEMBLE, path: "/a", tls: { ...on, caSecret: "ca" } } },
   ],
+  [
+    "TLS for clients alone",
+    { tls: EVERYTHING.tls, zookeeper: { servers: ENSEMBLE, tls: { enabled: false } } },
+  ],
   ["a backup without a key", { backup: { ...on, existingClaim: "nfs", encrypt: false } }],
   [
     "one copy",
@@ -168,6 +172,7 @@ test.each<[object, string]>([
   [{ zookeeper: { tls: on } }, "the included ensemble has TLS with tls.enabled"],
   [{ zookeeper: { servers: ENSEMBLE, tls: on } }, "Set zookeeper.tls.caSecret"],
   [{ zookeeper: { servers: ENSEMBLE, tls: { caSecret: "ca" } } }, "zookeeper.tls.enabled=true"],
+  [{ tls: EVERYTHING.tls, zookeeper: { servers: ENSEMBLE } }, "in clear to ZooKeeper"],
   [{ tls: on }, "Set either tls.existingSecret"],
   [{ tls: { ...EVERYTHING.tls, existingSecret: "a" } }, "Set either tls.existingSecret"],
   [{ tls: { existingSecret: "a" } }, "Set tls.enabled=true"],
@@ -245,10 +250,22 @@ test.each<[object, string | undefined, string | undefined]>([
   expect(/^The console (is \w+ \w+(?::\/\/)?)/m.exec(output)?.[1]).toBe(note);
 });
 
-test("redis-compatibility is 8 only where Helm knows that the installation is new", async () => {
-  const words = ["install", "db", CHART, "-n", "strict", "--dry-run=server"];
-  expect(await outputOf(plane.helm(words, {}))).toMatch(/redis-compatibility "?8/);
-  expect(await outputOf(template({}))).toMatch(/redis-compatibility "?7\.4/);
+test.each([
+  [undefined, undefined],
+  ["auto", undefined],
+  ["7.4", "7.4"],
+])("redis-compatibility %p gives the directive %p", async (given, level) => {
+  const manifests = await outputOf(template({ config: { "redis-compatibility": given } }));
+  expect(/^ +redis-compatibility (\S+)/m.exec(manifests)?.[1]).toBe(level);
+});
+
+test("by default both kinds of pods have a network policy, and machines of their own", async () => {
+  expect(await render("NetworkPolicy", {})).toHaveLength(2);
+  const sets = await render("StatefulSet", {});
+  expect(sets.map((set) => JSON.stringify(set).includes("requiredDuringScheduling"))).toEqual([
+    true,
+    true,
+  ]);
 });
 
 test("an installation into a namespace that is not there yet generates its Secret", async () => {
@@ -317,6 +334,20 @@ describe("an installed release", () => {
     [{ persistence: { size: "30Gi" } }, "--cascade=orphan"],
   ])("refuses an upgrade to %j", async (values, advice) => {
     await expect(upgrade({ ...SHARDED, ...values })).rejects.toThrow(advice);
+  });
+
+  test("refuses an upgrade that would leave one of two pods on a machine pending", async () => {
+    const path = "/api/v1/namespaces/strict/pods/db-dkv-";
+    for (const name of ["db-dkv-0", "db-dkv-1"])
+      await plane.request("POST", `${path}${name.at(-1)}/binding`, {
+        metadata: { name },
+        target: { kind: "Node", name: "crowded" },
+      });
+    await expect(upgrade(SHARDED)).rejects.toThrow("on the machine crowded");
+    const words = ["upgrade", "db", CHART, "-n", "strict", "--dry-run=server"];
+    await outputOf(plane.helm(words, { ...SHARDED, zones: { machineSpread: "preferred" } }));
+    for (const number of [0, 1])
+      await plane.request("DELETE", `${path}${number}`, { gracePeriodSeconds: 0 });
   });
 
   test("keeps its secrets through upgrades and a rollback", async () => {

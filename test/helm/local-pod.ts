@@ -8,17 +8,11 @@
 import * as fs from "node:fs";
 import { join } from "node:path";
 import { LocalProcess } from "../../scripts/start/local-process.ts";
+import { PREVIOUS_VERSION, previousCheckout } from "../support/previous-release.ts";
 import { runProgram, type ToolResult } from "../support/tool.ts";
 import { type ControlPlane, PROGRAM_MS_MAX, ROOT } from "./control-plane.ts";
 import type { Container, FileSource, Pod, Texts, Volume } from "./objects.ts";
 
-const DOCKERFILE = fs.readFileSync(join(ROOT, "Dockerfile"), "utf8");
-const ENTRYPOINT = JSON.parse(/^ENTRYPOINT (.*)$/m.exec(DOCKERFILE)![1]!) as string[];
-const IMAGE_VARIABLES = Object.fromEntries(
-  [.../^ENV .*$/m.exec(DOCKERFILE)![0].matchAll(/(\w+)=(?:"([^"]*)"|(\S+))/g)].map(
-    ([, name, quoted, bare]) => [name, quoted ?? bare],
-  ),
-);
 const SYSTEM = [
   ...["/usr", "/bin", "/lib", "/lib64"],
   ...fs
@@ -26,19 +20,34 @@ const SYSTEM = [
     .filter((name) => /^(alternatives|java|ld\.so|nsswitch|ssl)/.test(name))
     .map((name) => `/etc/${name}`),
 ];
-const IMAGE = [
-  ...SYSTEM.flatMap((path) => ["--ro-bind-try", path, path]),
-  ...["--dev", "/dev", "--bind", "/proc", "/proc", "--tmpfs", "/usr/local/bin"],
-  ...["--ro-bind", process.execPath, "/usr/local/bin/bun"],
-  ...["--ro-bind", join(ROOT, "docker/entrypoint.sh"), ENTRYPOINT[0]!],
-  ...["--ro-bind", join(import.meta.dirname, "zkServer.sh"), "/usr/local/bin/zkServer.sh"],
-  ...["src", "package.json", "node_modules"].flatMap((name) => [
-    "--ro-bind",
-    join(ROOT, name),
-    `/opt/dkv/${name}`,
-  ]),
-  ...["--chdir", "/opt/dkv"],
-];
+
+/** Returns the image that the Dockerfile of a checkout makes. */
+function imageOf(root: string) {
+  const dockerfile = fs.readFileSync(join(root, "Dockerfile"), "utf8");
+  const entrypoint = JSON.parse(/^ENTRYPOINT (.*)$/m.exec(dockerfile)![1]!) as string[];
+  const assignments = /^ENV .*$/m.exec(dockerfile)![0].matchAll(/(\w+)=(?:"([^"]*)"|(\S+))/g);
+  const variables = Object.fromEntries(
+    [...assignments].map(([, name, quoted, bare]) => [name, quoted ?? bare]),
+  );
+  const mounts = [
+    ...SYSTEM.flatMap((path) => ["--ro-bind-try", path, path]),
+    ...["--dev", "/dev", "--bind", "/proc", "/proc", "--tmpfs", "/usr/local/bin"],
+    ...["--ro-bind", process.execPath, "/usr/local/bin/bun"],
+    ...["--ro-bind", join(root, "docker/entrypoint.sh"), entrypoint[0]!],
+    ...["--ro-bind", join(import.meta.dirname, "zkServer.sh"), "/usr/local/bin/zkServer.sh"],
+    ...["src", "package.json"].flatMap((name) => [
+      "--ro-bind",
+      join(root, name),
+      `/opt/dkv/${name}`,
+    ]),
+    ...["--ro-bind", join(ROOT, "node_modules"), "/opt/dkv/node_modules", "--chdir", "/opt/dkv"],
+  ];
+  return { entrypoint, variables, mounts };
+}
+
+const [CURRENT, PREVIOUS] = [imageOf(ROOT), imageOf(previousCheckout())];
+const imageFor = ({ image }: Container) =>
+  image === `dkv:${PREVIOUS_VERSION}` ? PREVIOUS : CURRENT;
 const PROBE_MS_MAX = 5000;
 const RESTART_MS = 1000;
 
@@ -150,7 +159,10 @@ export class LocalPod {
   }
 
   async #runContainer(container: Container): Promise<number> {
-    const words = [...(container.command ?? ENTRYPOINT), ...(container.args ?? [])];
+    const words = [
+      ...(container.command ?? imageFor(container).entrypoint),
+      ...(container.args ?? []),
+    ];
     return await this.#child.spawn(this.#commandOf(container, words)).exited;
   }
 
@@ -165,14 +177,15 @@ export class LocalPod {
     return [
       ...["bwrap", "--die-with-parent", "--unshare-user", "--unshare-uts", "--clearenv"],
       ...["--uid", `${runAsUser}`, "--gid", `${runAsGroup}`, "--hostname", this.name],
-      ...[...IMAGE, "--ro-bind", join(this.#directory, "hosts"), "/etc/hosts"],
+      ...[...imageFor(container).mounts, "--ro-bind", join(this.#directory, "hosts"), "/etc/hosts"],
       ...[...mounts, "--remount-ro", "/"],
       ...variables.flatMap((variable) => ["--setenv", ...variable]),
       ...words,
     ];
   }
 
-  #variablesOf({ image, env = [] }: Container): Texts {
+  #variablesOf(container: Container): Texts {
+    const { image, env = [] } = container;
     const { metadata, spec } = this.pod;
     const fields: Texts = {
       "metadata.name": metadata.name,
@@ -191,7 +204,7 @@ export class LocalPod {
       KUBERNETES_SERVICE_HOST: "127.0.0.1",
       KUBERNETES_SERVICE_PORT: `${this.#plane.port}`,
       ...(image.startsWith("dkv:") && {
-        ...IMAGE_VARIABLES,
+        ...imageFor(container).variables,
         HOME: "/data",
         DKV_BIND: this.address,
       }),

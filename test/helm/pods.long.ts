@@ -4,9 +4,12 @@
  */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { createPrivateKey } from "node:crypto";
+import { join } from "node:path";
 import { TestAuthority } from "../support/certificates.ts";
+import { countDuring } from "../support/counting-load.ts";
 import { until } from "../support/dkv-cluster.ts";
 import { ALARMS, DASHBOARD } from "../support/monitoring-files.ts";
+import { PREVIOUS_VERSION, previousCheckout } from "../support/previous-release.ts";
 import { S3_BUCKET, S3_KEYS, S3Server } from "../support/s3-server.ts";
 import { Zookeeper } from "../support/zookeeper.ts";
 import { CHART, ControlPlane, outputOf } from "./control-plane.ts";
@@ -62,8 +65,8 @@ class Release {
   }
 
   /** Resolves when all pods are new and ready. */
-  async upgrade(values: object): Promise<void> {
-    await this.helm(["upgrade", "--install", "dkv", CHART], { ...BASE, ...values });
+  async upgrade(values: object, chart = CHART): Promise<void> {
+    await this.helm(["upgrade", "--install", "dkv", chart], { ...BASE, ...values });
     const wait = ["rollout", "status", "statefulset", "-n", this.namespace, "--timeout=4m"];
     const { status } = await plane.kubectl(wait);
     if (status !== 0) throw new Error(`not ready\n${machines.describe(this.namespace)}`);
@@ -400,4 +403,26 @@ test("a set without a password forms with one ZooKeeper server in clear", async 
   await release.expectHealthy();
   const machineZones = release.nodes.map(({ pod }) => pod.spec.nodeName!.split(".")[0]);
   expect(await release.zones()).toEqual(machineZones);
+  await machines.powerOff("open");
+});
+
+test("a release of the previous chart is upgraded under load, and no command fails", async () => {
+  const release = new Release("earlier");
+  await plane.addNamespace("earlier");
+  const values = { auth: { users: [MONITORED] }, zones: { source: "podLabel" } };
+  await release.upgrade(values, join(previousCheckout(), "deploy/helm/dkv"));
+  expect(await release.dkv("cli", "INFO", "server")).toContain(`dkv_version:${PREVIOUS_VERSION}`);
+  const { password } = await plane.secret("earlier", "dkv");
+  const urls = () =>
+    release.nodes
+      .filter(({ isReady }) => isReady)
+      .map((pod) => `redis://:${password}@${pod.addressOf("redis")}`);
+  const { answered, failures } = await countDuring(urls, () => release.upgrade(values));
+  console.log(`${answered} increments were answered`);
+  expect(failures).toEqual([]);
+  expect(answered).toBeGreaterThan(100);
+  expect(await release.dkv("cli", "INFO", "server")).not.toContain(
+    `dkv_version:${PREVIOUS_VERSION}`,
+  );
+  await release.expectHealthy();
 });

@@ -1,10 +1,11 @@
 /** Decodes manifests as `kubectl apply --validate=strict` does: YAML 1.1, the types of Kubernetes's schemas, no unknown field. */
 import { StatefulSet } from "kubernetes-models/apps/v1";
+import { NetworkPolicy } from "kubernetes-models/networking.k8s.io/v1";
 import { PodDisruptionBudget } from "kubernetes-models/policy/v1";
 import { ConfigMap, Service } from "kubernetes-models/v1";
 import { parseAllDocuments } from "yaml";
 
-const MODELS = [ConfigMap, Service, PodDisruptionBudget, StatefulSet];
+const MODELS = [ConfigMap, Service, NetworkPolicy, PodDisruptionBudget, StatefulSet];
 
 /**
  * Returns a copy of `value` that removes a field's path from `unread` when the field is read. The schemas allow unknown fields,

@@ -43,9 +43,7 @@ cluster:
 # Further directives of docs/configuration.md. A list gives one line for each item.
 #   maxmemory-policy: allkeys-lru
 #   rename-command: ['FLUSHALL ""', 'FLUSHDB ""']
-# redis-compatibility `auto`: 8 for a new installation. An upgrade keeps what the installation had. Under Argo CD and `helm template` it is 7.4.
-config:
-  redis-compatibility: auto
+config: {}
 
 # A memory limit is required. Kubernetes takes it as the request, too.
 resources:
@@ -96,9 +94,10 @@ zones:
   source: auto
   # The label of machines that names their zone, room or rack.
   topologyKey: topology.kubernetes.io/zone
-  # `required` leaves a pod pending rather than crowd a zone, or put two nodes on one machine.
+  # `required` leaves a pod pending rather than crowd a zone.
   spread: preferred
-  machineSpread: preferred
+  # `required` needs a machine for each node. With `preferred`, one lost machine can take two copies of a write.
+  machineSpread: required
 
 # For the shapes plain and sharded.
 zookeeper:
@@ -106,9 +105,9 @@ zookeeper:
   servers: []
   # The cluster's path in the ensemble. Empty: /dkv/<namespace>/<name>.
   path: ""
-  # For `servers`: connect with TLS. The nodes show their certificate if tls.enabled is set.
+  # For `servers`: connect with TLS. With tls.enabled you have to choose true or false, and the nodes show their certificate.
   tls:
-    enabled: false
+    enabled: null
     # A Secret with the ensemble's authority as ca.crt. Empty: the nodes' own authority.
     caSecret: ""
   # The rest is for the included ensemble.
@@ -181,7 +180,7 @@ podDisruptionBudget:
 
 # Closes the nodes' peer port and ZooKeeper to other pods, except those with the label `dkv/gateway: <release>`.
 networkPolicy:
-  enabled: false
+  enabled: true
   # The peers that may reach the ports for clients, Sentinel and HTTP, as in a NetworkPolicy's `from`. Empty: all.
   from: []
 

@@ -13,7 +13,7 @@ spec:
     metadata:
       labels:
         app: app
-        # With networkPolicy.enabled, this opens the peer port and ZooKeeper to the pod. The value is the release's name.
+        # This opens the peer port and ZooKeeper to the pod. The value is the release's name.
         dkv/gateway: dkv
     spec:
       # The variables of a Service named dkv would look like directives.

@@ -51,7 +51,9 @@ function applyUsers(...removed) {
     ...removed.map((name) => ["DELUSER", name]),
   ];
   for (const words of commands) {
-    const { status } = spawnSync("dkv", ["cli", "--", "ACL", ...words], { stdio: "inherit" });
+    // The list of processes must not show the hash of a password.
+    const input = `ACL ${words.map((word) => JSON.stringify(word)).join(" ")}\n`;
+    const { status } = spawnSync("dkv", ["cli"], { input, stdio: ["pipe", "inherit", "inherit"] });
     if (status !== 0) throw new Error(`ACL ${words[0]} ${words[1]} has failed`);
   }
 }

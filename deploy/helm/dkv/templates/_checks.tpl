@@ -50,6 +50,8 @@ Clients of a sharded cluster or of Sentinel are sent to pods, which they cannot 
 zookeeper.tls is for an ensemble in zookeeper.servers. Remove it: the included ensemble has TLS with tls.enabled=true.
 {{- else if and $v.zookeeper.tls.enabled (not $v.zookeeper.tls.caSecret) (not $v.tls.enabled) }}
 The nodes need the authority of ZooKeeper's certificates. Set zookeeper.tls.caSecret.
+{{- else if and $v.zookeeper.servers $v.tls.enabled (kindIs "invalid" $v.zookeeper.tls.enabled) }}
+Clients have TLS, but the nodes' login would go in clear to ZooKeeper. Set zookeeper.tls.enabled=true, or false for a network that you trust.
 {{- else if and $v.zookeeper.tls.caSecret (not $v.zookeeper.tls.enabled) }}
 zookeeper.tls.caSecret has no effect. Set zookeeper.tls.enabled=true.
 {{- end }}
@@ -125,6 +127,18 @@ The chart does not take {{ $directive }} from `config`. Remove it, and use {{ ge
 {{- end }}
 {{- end -}}
 
+{{/* A machine that has two pods of a component; empty if there is none. Takes (list $ component). */}}
+{{- define "dkv.sharedMachine" -}}
+{{- $selector := include "dkv.selector" . | fromYaml -}}
+{{- $seen := dict -}}
+{{- range (lookup "v1" "Pod" (first .).Release.Namespace "").items -}}
+{{- if and .spec.nodeName .metadata.labels (deepEqual $selector (pick .metadata.labels "app.kubernetes.io/name" "app.kubernetes.io/instance" "app.kubernetes.io/component")) -}}
+{{- if hasKey $seen .spec.nodeName }}{{ .spec.nodeName }}{{ break }}{{ end -}}
+{{- $_ := set $seen .spec.nodeName true -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+
 {{/* Compares the values with the release that runs. One problem a line. */}}
 {{- define "dkv.upgradeProblems" -}}
 {{- $name := include "dkv.name" . }}
@@ -165,6 +179,11 @@ The pods from number {{ $next.nodes }} on would be removed, with the copies that
 {{- range $value, $was := .fixed }}
 {{- if ne $was (get $next.fixed $value) }}
 An upgrade cannot change {{ $value }} of a cluster. Leave it {{ $was }}, or install another release and copy the data with `dkv import`.
+{{- end }}
+{{- end }}
+{{- range $component := ternary (list "node" "zookeeper") list (eq $.Values.zones.machineSpread "required") }}
+{{- with include "dkv.sharedMachine" (list $ $component) }}
+Two {{ $component }} pods run on the machine {{ . }}, and one of them might stay pending. Move one to another machine, or set zones.machineSpread=preferred.
 {{- end }}
 {{- end }}
 {{- $formerName := .secret }}

@@ -3,7 +3,6 @@
 {{- $isCluster := include "dkv.isCluster" . -}}
 dir: /data/dkv
 http-port: "8080"
-{{- /* An image before 0.4.0 does not know the directive. */}}
 {{- if ne (toString .Values.console) "auto" }}
 http-console: {{ include "dkv.word" .Values.console | quote }}
 {{- end }}
@@ -56,6 +55,8 @@ cluster-preferred-endpoint-type: hostname
 {{- end }}
 {{- if include "dkv.hasZookeeper" . | empty | ternary .Values.zookeeper.tls.enabled .Values.tls.enabled }}
 zookeeper-tls: "yes"
+{{- else if .Values.tls.enabled }}
+zookeeper-tls: "no"
 {{- end }}
 {{- if .Values.zookeeper.tls.caSecret }}
 zookeeper-tls-ca-cert-file: /run/secrets/zookeeper/ca.crt
@@ -130,9 +131,8 @@ s3-authority: [{{ quote .Values.backup.s3.caSecret }}, ca.crt]
 cluster-spread-wait 60000
 {{- end }}
 {{- range $name, $value := .Values.config }}
-{{- if and (eq $name "redis-compatibility") (eq (toString $value) "auto") }}
-{{- $value = include "dkv.compatibility" $ }}
-{{- end }}
+{{- /* --reuse-values brings this default of the chart 0.14.0 along. */}}
+{{- if and (eq $name "redis-compatibility") (eq (toString $value) "auto") }}{{ continue }}{{ end }}
 {{- range kindIs "slice" $value | ternary $value (list $value) }}
 {{- if not (kindIs "invalid" .) }}
 {{ $name }} {{ include "dkv.word" . }}

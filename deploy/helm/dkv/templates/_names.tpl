@@ -90,7 +90,6 @@ labels: {{- merge $labels (index (append . dict) 3) $.Values.commonLabels | toYa
 {{/* What a later upgrade compares its values with, as JSON. */}}
 {{- define "dkv.record" -}}
 {{- $record := dict "shape" .Values.shape "nodes" (include "dkv.nodes" . | int) "persistence" .Values.persistence -}}
-{{- $_ := set $record "compatibility" (include "dkv.compatibility" .) -}}
 {{- if include "dkv.isCluster" . -}}
 {{- $users := list -}}
 {{- range .Values.auth.users }}{{ $users = append $users .name }}{{ end -}}
@@ -119,11 +118,4 @@ labels: {{- merge $labels (index (append . dict) 3) $.Values.commonLabels | toYa
 {{/* Stays as it was at the installation, so that growing restarts no pod. */}}
 {{- define "dkv.initialSets" -}}
 {{- min (include "dkv.sets" .) ((include "dkv.formerRecord" . | fromJson).initialSets | default (include "dkv.sets" .)) -}}
-{{- end -}}
-
-{{/* The meaning of redis-compatibility `auto`. Charts before 0.14.0 set 7.4, and did not record it. */}}
-{{- define "dkv.compatibility" -}}
-{{- /* A Helm without a cluster, as under Argo CD, takes each run for an installation. */ -}}
-{{- $isNew := and .Release.IsInstall (not (empty (lookup "v1" "ConfigMap" .Release.Namespace ""))) -}}
-{{- (include "dkv.formerRecord" . | fromJson).compatibility | default (ternary "8" "7.4" $isNew) -}}
 {{- end -}}
