@@ -23,11 +23,14 @@ services:
       options: { max-size: 10m, max-file: "3" }
     networks: [plain]
     depends_on: [node0, node1, node2]
-    secrets: [cluster-secret, password]
+    secrets: [password]
+    volumes: ["plain-secrets:/run/dkv:ro"]
     ports: ["${CLUSTER_BIND:-127.0.0.1}:${GATEWAY_PORT:-6380}:6379"]
     environment:
       DKV_ZOOKEEPER: zookeeper1:2181,zookeeper2:2181,zookeeper3:2181/dkv
-      DKV_CLUSTER_SECRET_FILE: /run/secrets/cluster-secret
+      DKV_CLUSTER_SECRET_FILE: /run/dkv/cluster-secret
+      DKV_CLUSTER_SECRET_ALSO: ${CLUSTER_FORMER_SECRET:-}
+      DKV_ZOOKEEPER_AUTH_FILE: /run/dkv/zookeeper-auth
       DKV_REQUIREPASS_FILE: /run/secrets/password
       # "yes" only without a file of yours, so an empty one ends the start.
       ALLOW_EMPTY_PASSWORD: ${CLUSTER_PASSWORD_FILE:-yes}

@@ -10,7 +10,8 @@
 #     PLAIN_SUBNET           the network's address without its last part; 172.28.71
 #     CLUSTER_BIND           address of this machine at which that port is published; 127.0.0.1
 #     CLUSTER_NODE_MEMORY    limit of a node's container, 60 % of which is its maxmemory; 640m
-#     CLUSTER_SECRET_FILE    shared by the nodes; make one before others reach the network
+#     CLUSTER_SECRET_FILE    a secret of your own for the nodes; without it one is made at the first start
+#     CLUSTER_FORMER_SECRET  is accepted too, while the nodes change to another secret
 #     CLUSTER_PASSWORD_FILE  the password of clients, without single quotes; without it there is no password
 
 # Docker keeps all that a container has ever logged, unless it is told not to.
@@ -66,7 +67,7 @@ x-zookeeper-environment: &zookeeper-environment
 
 x-node: &node
   image: dkv:local
-  # Made by node0, once: builds of one name beside each other fail on current releases of Docker.
+  # Made by the service plain-secrets, once: builds of one name beside each other fail on current releases of Docker.
   pull_policy: never
   restart: unless-stopped
   # Its own limit is about 7 s: handover, then what is in flight. A new start replays the log at once either way.
@@ -77,9 +78,15 @@ x-node: &node
   security_opt: ["no-new-privileges:true"]
   mem_limit: ${CLUSTER_NODE_MEMORY:-640m}
   logging: *logging
-  secrets: [cluster-secret, password]
+  secrets: [password]
   # Nodes stop before ZooKeeper. They wait for it by themselves, and two of three are enough.
-  depends_on: [zookeeper1, zookeeper2, zookeeper3]
+  depends_on:
+    zookeeper1: { condition: service_started }
+    zookeeper2: { condition: service_started }
+    zookeeper3: { condition: service_started }
+    plain-secrets: { condition: service_completed_successfully }
+
+x-secrets: &secrets plain-secrets:/run/dkv:ro
 
 x-node-environment: &node-environment
   DKV_CLUSTER_ENABLED: "yes"
@@ -87,9 +94,10 @@ x-node-environment: &node-environment
   DKV_ZOOKEEPER: zookeeper1:2181,zookeeper2:2181,zookeeper3:2181/dkv
   DKV_REPLICATION_FACTOR: 3
   DKV_WRITE_QUORUM: 2
-  DKV_REDIS_COMPATIBILITY: "7.4"
   DKV_SENTINEL_PORT: 26379
-  DKV_CLUSTER_SECRET_FILE: /run/secrets/cluster-secret
+  DKV_CLUSTER_SECRET_FILE: /run/dkv/cluster-secret
+  DKV_CLUSTER_SECRET_ALSO: ${CLUSTER_FORMER_SECRET:-}
+  DKV_ZOOKEEPER_AUTH_FILE: /run/dkv/zookeeper-auth
   # Only HAProxy's port is published, and on this machine only, unless CLUSTER_BIND says otherwise.
   DKV_PROTECTED_MODE: "no"
   DKV_REQUIREPASS_FILE: /run/secrets/password
@@ -98,6 +106,22 @@ x-node-environment: &node-environment
   DKV_SENTINEL_PASSWORD_FILE: /run/secrets/password
 
 services:
+  # Ends as soon as the volume of its name has the nodes' secrets.
+  plain-secrets:
+    image: dkv:local
+    pull_policy: never
+    build: .
+    entrypoint: [sh, /make-secrets.sh]
+    read_only: true
+    cap_drop: [ALL]
+    security_opt: ["no-new-privileges:true"]
+    network_mode: none
+    logging: *logging
+    healthcheck: { disable: true }
+    secrets: [cluster-secret]
+    environment: { CLUSTER_SECRET_FILE: "${CLUSTER_SECRET_FILE:-}" }
+    volumes: ["plain-secrets:/data", "./docker/make-secrets.sh:/make-secrets.sh:ro,z"]
+
   zookeeper1:
     <<: *zookeeper
     hostname: zookeeper1
@@ -118,22 +142,21 @@ services:
 
   node0:
     <<: *node
-    build: .
     environment: *node-environment
     networks: { plain: { ipv4_address: "${PLAIN_SUBNET:-172.28.71}.10" } }
-    volumes: ["node0:/data"]
+    volumes: ["node0:/data", *secrets]
 
   node1:
     <<: *node
     environment: *node-environment
     networks: { plain: { ipv4_address: "${PLAIN_SUBNET:-172.28.71}.11" } }
-    volumes: ["node1:/data"]
+    volumes: ["node1:/data", *secrets]
 
   node2:
     <<: *node
     environment: *node-environment
     networks: { plain: { ipv4_address: "${PLAIN_SUBNET:-172.28.71}.12" } }
-    volumes: ["node2:/data"]
+    volumes: ["node2:/data", *secrets]
 
   haproxy:
     image: haproxy:3.0.11
@@ -179,10 +202,11 @@ networks:
       config: [{ subnet: "${PLAIN_SUBNET:-172.28.71}.0/24" }]
 
 secrets:
-  cluster-secret: { file: "${CLUSTER_SECRET_FILE:-./docker/cluster-secret}" }
+  cluster-secret: { file: "${CLUSTER_SECRET_FILE:-./docker/no-password}" }
   password: { file: "${CLUSTER_PASSWORD_FILE:-./docker/no-password}" }
 
 volumes:
+  plain-secrets:
   zookeeper1-data:
   zookeeper1-log:
   zookeeper2-data:

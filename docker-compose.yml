@@ -18,7 +18,8 @@
 #     CLUSTER_NODE_MEMORY    limit of a node's container, 60 % of which is its maxmemory; 640m
 #     CLUSTER_AUTO_REBALANCE no: nodes beyond the two sets are spares, which take the places of lost ones; yes
 #     CLUSTER_SLOT_HASH      crc16: stock cluster clients reach the owner at once; fixed at the first start; crc32
-#     CLUSTER_SECRET_FILE    shared by the nodes; make one before anybody else reaches the network
+#     CLUSTER_SECRET_FILE    a secret of your own for the nodes; without it one is made at the first start
+#     CLUSTER_FORMER_SECRET  is accepted too, while the nodes change to another secret
 #     CLUSTER_PASSWORD_FILE  what clients give with AUTH; without it there is no password
 
 # Docker keeps all that a container has ever logged, unless it is told not to.
@@ -74,7 +75,7 @@ x-zookeeper-environment: &zookeeper-environment
 
 x-node: &node
   image: dkv:local
-  # Made by dkv0, once: builds of one name beside each other fail on current releases of Docker.
+  # Made by the service secrets, once: builds of one name beside each other fail on current releases of Docker.
   pull_policy: never
   restart: unless-stopped
   # Its own limit is about 7 s: handover, then what is in flight. A new start replays the log at once either way.
@@ -85,9 +86,15 @@ x-node: &node
   security_opt: ["no-new-privileges:true"]
   mem_limit: ${CLUSTER_NODE_MEMORY:-640m}
   logging: *logging
-  secrets: [cluster-secret, password]
+  secrets: [password]
   # Nodes stop before ZooKeeper. They wait for it by themselves, and two of three are enough.
-  depends_on: [zk1, zk2, zk3]
+  depends_on:
+    zk1: { condition: service_started }
+    zk2: { condition: service_started }
+    zk3: { condition: service_started }
+    secrets: { condition: service_completed_successfully }
+
+x-secrets: &secrets secrets:/run/dkv:ro
 
 x-node-environment: &node-environment
   DKV_CLUSTER_ENABLED: "yes"
@@ -95,10 +102,11 @@ x-node-environment: &node-environment
   DKV_CLUSTER_INITIAL_SETS: 2
   DKV_REPLICATION_FACTOR: 3
   DKV_WRITE_QUORUM: 2
-  DKV_REDIS_COMPATIBILITY: "7.4"
   DKV_CLUSTER_AUTO_REBALANCE: ${CLUSTER_AUTO_REBALANCE:-yes}
   DKV_CLUSTER_SLOT_HASH: ${CLUSTER_SLOT_HASH:-crc32}
-  DKV_CLUSTER_SECRET_FILE: /run/secrets/cluster-secret
+  DKV_CLUSTER_SECRET_FILE: /run/dkv/cluster-secret
+  DKV_CLUSTER_SECRET_ALSO: ${CLUSTER_FORMER_SECRET:-}
+  DKV_ZOOKEEPER_AUTH_FILE: /run/dkv/zookeeper-auth
   # Ports are published on this machine only, unless CLUSTER_BIND says otherwise.
   DKV_PROTECTED_MODE: "no"
   DKV_REQUIREPASS_FILE: /run/secrets/password
@@ -108,6 +116,22 @@ x-node-environment: &node-environment
   DKV_CLUSTER_ANNOUNCE_IP: ${CLUSTER_ANNOUNCE_IP:-}
 
 services:
+  # Ends as soon as the volume of its name has the nodes' secrets.
+  secrets:
+    image: dkv:local
+    pull_policy: never
+    build: .
+    entrypoint: [sh, /make-secrets.sh]
+    read_only: true
+    cap_drop: [ALL]
+    security_opt: ["no-new-privileges:true"]
+    network_mode: none
+    logging: *logging
+    healthcheck: { disable: true }
+    secrets: [cluster-secret]
+    environment: { CLUSTER_SECRET_FILE: "${CLUSTER_SECRET_FILE:-}" }
+    volumes: ["secrets:/data", "./docker/make-secrets.sh:/make-secrets.sh:ro,z"]
+
   zk1:
     <<: *zookeeper
     hostname: zk1
@@ -128,13 +152,12 @@ services:
 
   dkv0:
     <<: *node
-    build: .
     environment: { <<: *node-environment, DKV_PORT: "${CLUSTER_PORTS:-700}0" }
     networks: { cluster: { ipv4_address: "${CLUSTER_SUBNET:-172.28.70}.10" } }
     ports:
       - "${CLUSTER_BIND:-127.0.0.1}:${CLUSTER_PORTS:-700}0:${CLUSTER_PORTS:-700}0"
       - "${CLUSTER_BIND:-127.0.0.1}:1${CLUSTER_PORTS:-700}0:1${CLUSTER_PORTS:-700}0"
-    volumes: ["dkv0:/data"]
+    volumes: ["dkv0:/data", *secrets]
 
   dkv1:
     <<: *node
@@ -143,7 +166,7 @@ services:
     ports:
       - "${CLUSTER_BIND:-127.0.0.1}:${CLUSTER_PORTS:-700}1:${CLUSTER_PORTS:-700}1"
       - "${CLUSTER_BIND:-127.0.0.1}:1${CLUSTER_PORTS:-700}1:1${CLUSTER_PORTS:-700}1"
-    volumes: ["dkv1:/data"]
+    volumes: ["dkv1:/data", *secrets]
 
   dkv2:
     <<: *node
@@ -152,7 +175,7 @@ services:
     ports:
       - "${CLUSTER_BIND:-127.0.0.1}:${CLUSTER_PORTS:-700}2:${CLUSTER_PORTS:-700}2"
       - "${CLUSTER_BIND:-127.0.0.1}:1${CLUSTER_PORTS:-700}2:1${CLUSTER_PORTS:-700}2"
-    volumes: ["dkv2:/data"]
+    volumes: ["dkv2:/data", *secrets]
 
   dkv3:
     <<: *node
@@ -161,7 +184,7 @@ services:
     ports:
       - "${CLUSTER_BIND:-127.0.0.1}:${CLUSTER_PORTS:-700}3:${CLUSTER_PORTS:-700}3"
       - "${CLUSTER_BIND:-127.0.0.1}:1${CLUSTER_PORTS:-700}3:1${CLUSTER_PORTS:-700}3"
-    volumes: ["dkv3:/data"]
+    volumes: ["dkv3:/data", *secrets]
 
   dkv4:
     <<: *node
@@ -170,7 +193,7 @@ services:
     ports:
       - "${CLUSTER_BIND:-127.0.0.1}:${CLUSTER_PORTS:-700}4:${CLUSTER_PORTS:-700}4"
       - "${CLUSTER_BIND:-127.0.0.1}:1${CLUSTER_PORTS:-700}4:1${CLUSTER_PORTS:-700}4"
-    volumes: ["dkv4:/data"]
+    volumes: ["dkv4:/data", *secrets]
 
   dkv5:
     <<: *node
@@ -179,7 +202,7 @@ services:
     ports:
       - "${CLUSTER_BIND:-127.0.0.1}:${CLUSTER_PORTS:-700}5:${CLUSTER_PORTS:-700}5"
       - "${CLUSTER_BIND:-127.0.0.1}:1${CLUSTER_PORTS:-700}5:1${CLUSTER_PORTS:-700}5"
-    volumes: ["dkv5:/data"]
+    volumes: ["dkv5:/data", *secrets]
 
   # A third set, with `--profile grow`.
   dkv6:
@@ -190,7 +213,7 @@ services:
     ports:
       - "${CLUSTER_BIND:-127.0.0.1}:${CLUSTER_PORTS:-700}6:${CLUSTER_PORTS:-700}6"
       - "${CLUSTER_BIND:-127.0.0.1}:1${CLUSTER_PORTS:-700}6:1${CLUSTER_PORTS:-700}6"
-    volumes: ["dkv6:/data"]
+    volumes: ["dkv6:/data", *secrets]
 
   dkv7:
     <<: *node
@@ -200,7 +223,7 @@ services:
     ports:
       - "${CLUSTER_BIND:-127.0.0.1}:${CLUSTER_PORTS:-700}7:${CLUSTER_PORTS:-700}7"
       - "${CLUSTER_BIND:-127.0.0.1}:1${CLUSTER_PORTS:-700}7:1${CLUSTER_PORTS:-700}7"
-    volumes: ["dkv7:/data"]
+    volumes: ["dkv7:/data", *secrets]
 
   dkv8:
     <<: *node
@@ -210,7 +233,7 @@ services:
     ports:
       - "${CLUSTER_BIND:-127.0.0.1}:${CLUSTER_PORTS:-700}8:${CLUSTER_PORTS:-700}8"
       - "${CLUSTER_BIND:-127.0.0.1}:1${CLUSTER_PORTS:-700}8:1${CLUSTER_PORTS:-700}8"
-    volumes: ["dkv8:/data"]
+    volumes: ["dkv8:/data", *secrets]
 
 networks:
   cluster:
@@ -218,10 +241,11 @@ networks:
       config: [{ subnet: "${CLUSTER_SUBNET:-172.28.70}.0/24" }]
 
 secrets:
-  cluster-secret: { file: "${CLUSTER_SECRET_FILE:-./docker/cluster-secret}" }
+  cluster-secret: { file: "${CLUSTER_SECRET_FILE:-./docker/no-password}" }
   password: { file: "${CLUSTER_PASSWORD_FILE:-./docker/no-password}" }
 
 volumes:
+  secrets:
   zk1-data:
   zk1-log:
   zk2-data:

@@ -1,9 +1,11 @@
 /** The files at the top that make containers, as far as that goes without an engine; `npm run test:compose` runs them. */
-import { describe, expect, test } from "bun:test";
-import { existsSync, readFileSync } from "node:fs";
+import { afterAll, describe, expect, test } from "bun:test";
+import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
 import { join } from "node:path";
 import packageJson from "../package.json" with { type: "json" };
 import { clusterSettings } from "../src/app/node/cluster-settings.ts";
+import { readTextFile } from "../src/base/disk/text-file.ts";
 import { Config } from "../src/config/config.ts";
 import { parseWriters } from "./compose/cluster-view.ts";
 
@@ -14,7 +16,7 @@ interface Service {
   readonly image: string;
   readonly build?: string;
   readonly pull_policy?: string;
-  readonly depends_on?: readonly string[];
+  readonly depends_on?: Readonly<Record<string, { readonly condition: string }>>;
   readonly logging: { readonly options: Readonly<Record<string, string>> };
   readonly environment: Readonly<Record<string, string | number>>;
   readonly ports?: readonly string[];
@@ -38,7 +40,36 @@ const nodes = services.filter(([name]) => name.startsWith("dkv"));
 /** `${NAME:-default}` as compose reads it when nothing is set. */
 const withDefaults = (text: string) => text.replace(/\$\{\w+:-([^}]*)\}/g, "$1");
 
+const MAKE_SECRETS = "./docker/make-secrets.sh";
 const GUARD = "./deploy/helm/dkv/files/zookeeper-guard.sh";
+
+const scratch = mkdtempSync(join(tmpdir(), "dkv-compose-"));
+afterAll(() => rmSync(scratch, { recursive: true }));
+
+/** Runs the service that makes the secrets, and returns its volume. */
+function makeSecrets(volume = mkdtempSync(join(scratch, "volume-")), ownFile = ""): string {
+  const script = read(MAKE_SECRETS)
+    .replaceAll("/data", volume)
+    .replace("/run/secrets/cluster-secret", ownFile || "/dev/null");
+  const env = { PATH: process.env["PATH"], CLUSTER_SECRET_FILE: ownFile };
+  expect(Bun.spawnSync(["sh", "-c", script], { env }).exitCode).toBe(0);
+  return volume;
+}
+
+test("each cluster gets secrets of its own, and keeps them until it is given one", () => {
+  const secretsIn = (volume: string) =>
+    ["cluster-secret", "zookeeper-auth"].map((name) => readTextFile(join(volume, name)));
+  const volume = makeSecrets();
+  const made = secretsIn(volume);
+  expect(made.join()).toMatch(/^[\da-f]{64},dkv:[\da-f]{64}$/);
+  expect(new Set([...made, ...secretsIn(makeSecrets())]).size).toBe(4);
+  expect(secretsIn(makeSecrets(volume))).toEqual(made);
+  writeFileSync(join(scratch, "own"), "the operator's own");
+  expect(secretsIn(makeSecrets(volume, join(scratch, "own")))).toEqual([
+    "the operator's own",
+    made[1]!,
+  ]);
+});
 
 describe("docker-compose.yml", () => {
   test("has three ZooKeeper servers, two sets of three nodes, and a third one in another profile", () => {
@@ -60,19 +91,21 @@ describe("docker-compose.yml", () => {
         `127.0.0.1:${port}:${port}`,
         `127.0.0.1:1${port}:1${port}`,
       ]);
-      expect(volumes).toEqual([`${name}:/data`]);
+      expect(volumes).toEqual([`${name}:/data`, "secrets:/run/dkv:ro"]);
     }
     const addresses = nodes.map(([, { networks }]) =>
       withDefaults(networks["cluster"]!.ipv4_address),
     );
     expect(new Set(addresses).size).toBe(nodes.length);
     for (const volume of services.flatMap(([, each]) => each.volumes))
-      expect([...Object.keys(compose.volumes), GUARD]).toContain(volume.split(":")[0]!);
+      expect([...Object.keys(compose.volumes), GUARD, MAKE_SECRETS]).toContain(
+        volume.split(":")[0]!,
+      );
   });
 
   test("builds the image once: builds of one name beside each other fail on current releases of Docker", () => {
-    expect(nodes.filter(([, { build }]) => build !== undefined).map(([name]) => name)).toEqual([
-      "dkv0",
+    expect(services.filter(([, { build }]) => build !== undefined).map(([name]) => name)).toEqual([
+      "secrets",
     ]);
     for (const [, { image, pull_policy }] of nodes)
       expect([image, pull_policy]).toEqual(["dkv:local", "never"]);
@@ -81,8 +114,10 @@ describe("docker-compose.yml", () => {
   test("bounds every log, and starts and stops nodes around ZooKeeper, whichever server of it is ill", () => {
     for (const [, { logging }] of services)
       expect(logging.options).toEqual({ "max-size": "10m", "max-file": "3" });
-    // A list: started, not healthy.
-    for (const [, { depends_on }] of nodes) expect(depends_on).toEqual(["zk1", "zk2", "zk3"]);
+    const started = { condition: "service_started" };
+    const secrets = { condition: "service_completed_successfully" };
+    for (const [, { depends_on }] of nodes)
+      expect(depends_on).toEqual({ zk1: started, zk2: started, zk3: started, secrets });
   });
 
   test("lets a third set take its share, unless it is told not to", () => {
@@ -110,7 +145,7 @@ describe("docker-compose.yml", () => {
         Object.entries(environment).map(([name, value]) => [name, withDefaults(`${value}`)]),
       );
       // Where a container finds it, which is not here.
-      const { DKV_REQUIREPASS_FILE: password, ...others } = variables;
+      const { DKV_REQUIREPASS_FILE: password, DKV_ZOOKEEPER_AUTH_FILE: _, ...others } = variables;
       expect(password).toBe("/run/secrets/password");
       expect(Config.load({ argv: [], environment: others }).warnings).toEqual([]);
       expect(read_only).toBe(true);
@@ -128,7 +163,8 @@ describe("docker-compose.plain.yml", () => {
       JSON.parse(
         JSON.stringify(service)
           .replace(/zk(\d)/g, "zookeeper$1")
-          .replace(/dkv(\d)/g, "node$1"),
+          .replace(/dkv(\d)/g, "node$1")
+          .replace(/"secrets(?=:|":\{)/g, '"plain-secrets'),
       );
     for (const at of [0, 1, 2]) {
       const zookeeper = renamed(compose.services[`zk${at + 1}`]!);
@@ -145,6 +181,7 @@ describe("docker-compose.plain.yml", () => {
     const mounted = Object.values(plain.services).flatMap(({ volumes }) => volumes);
     const sources = mounted.map((volume) => volume.split(":")[0]!);
     expect(sources.filter((name) => !(name in plain.volumes))).toEqual([
+      MAKE_SECRETS,
       GUARD,
       GUARD,
       GUARD,
@@ -159,12 +196,15 @@ describe("docker-compose.plain.yml", () => {
         name,
         withDefaults(`${value}`)
           .replace("/run/secrets/password", join(ROOT, "docker/no-password"))
-          .replace("/run/secrets/cluster-secret", "docker/cluster-secret"),
+          .replace("/run/dkv", makeSecrets()),
       ]);
       const config = Config.load({ argv: [], environment: Object.fromEntries(variables) });
       expect(config.warnings).toEqual([]);
       expect(config.get("sentinel-port")).toBe(26379);
-      const { shape } = clusterSettings(config, { addresses: ["172.28.71.10"], readText: read });
+      const { shape } = clusterSettings(config, {
+        addresses: ["172.28.71.10"],
+        readText: readTextFile,
+      });
       expect(shape).toMatchObject({ mode: "plain", replicationFactor: 3, writeQuorum: 2 });
     }
   });

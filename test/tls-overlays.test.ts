@@ -15,6 +15,7 @@ import { decodeManifests } from "./support/kubernetes-decoder.ts";
 
 const read = (name: string) => fs.readFileSync(join(import.meta.dirname, "..", name), "utf8");
 const SECRET_PATH = /\/run\/secrets\/\S+/g;
+const MADE_SECRET = "/run/dkv/cluster-secret";
 
 const { authority, server } = testCertificates();
 const secrets = fs.mkdtempSync(join(tmpdir(), "dkv-overlay-"));
@@ -52,7 +53,9 @@ function merge<T>(base: T, patch: unknown): T {
 function expectClosedNode(variables: Variables, port: number, zookeeper: Variables): void {
   const local = Object.entries(variables).map(([name, value]) => [
     name,
-    value.replace(SECRET_PATH, (path) => join(secrets, basename(path))),
+    value
+      .replace(SECRET_PATH, (path) => join(secrets, basename(path)))
+      .replace(MADE_SECRET, join(secrets, "cluster-secret")),
   ]);
   const config = Config.load({ argv: [], environment: Object.fromEntries(local) });
   expect(config.warnings).toEqual([]);
@@ -96,6 +99,8 @@ describe.each([
   }
   const load = (name: string): ComposeFile => parse(read(name), { merge: true });
   const [base, overlay] = [load(baseName), load(overlayName)];
+  // It has no port.
+  for (const name of ["secrets", "plain-secrets"]) delete base.services[name];
   const { services, secrets: declared } = merge(base, overlay);
   const variablesOf = (file: ComposeFile["services"], name: string): Variables =>
     Object.fromEntries(

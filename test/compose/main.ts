@@ -3,9 +3,9 @@
  * up, uses it from the machine by redis-cli and ioredis, kills a writer's container, stops another one, adds a third set,
  * which takes its share, stops all of it and brings it up again on the same volumes, drains the third set, and does
  * without it: every key that was answered is there each time. Then docker-compose.plain.yml (plain-cluster.ts), a file
- * for the image of Redis (redis-image.ts), and both clusters with TLS and backup (overlays.ts).
+ * for the image of Redis (redis-image.ts), both clusters with TLS and backup (overlays.ts), and an upgrade (upgrade.ts).
  * Exits with 0 when that is so, with 1 when it is not, and with 2 when it cannot run here.
- * The parts are sharded, plain, redis-image and overlays; all run unless some are named.
+ * The parts are sharded, plain, redis-image, overlays and upgrade; all run unless some are named.
  * What it has made goes, but the images; `--keep` leaves the volumes, too.
  */
 import { mkdtempSync, rmSync } from "node:fs";
@@ -21,6 +21,7 @@ import { checkOverlays, OVERLAID, writeOverlayFiles } from "./overlays.ts";
 import { checkPlainCluster, PLAIN_PORT } from "./plain-cluster.ts";
 import { Project } from "./project.ts";
 import { checkRedisImage, REDIS_IMAGE_FILE } from "./redis-image.ts";
+import { checkUpgrade } from "./upgrade.ts";
 
 const ROOT = join(import.meta.dirname, "..", "..");
 const NODES = 6;
@@ -275,6 +276,7 @@ const PARTS = new Map([
   ["plain", runPlain],
   ["redis-image", runRedisImage],
   ["overlays", runOverlays],
+  ["upgrade", (engine: Engine) => checkUpgrade(engine, ROOT, expectThat)],
 ]);
 
 let engine: Engine;

@@ -30,10 +30,21 @@ export class Project {
     await this.healthy();
   }
 
+  /** Gives one service a new container, and waits until all are healthy. */
+  async renew(service: string): Promise<void> {
+    await this.#compose(["up", "-d", "--no-deps", "--force-recreate", service]);
+    await this.healthy();
+  }
+
+  /** Runs a service to its end. */
+  async finish(service: string): Promise<void> {
+    await this.#compose(["up", "--no-deps", "--exit-code-from", service, service]);
+  }
+
   async healthy(): Promise<void> {
     const deadline = performance.now() + HEALTHY_MS_MAX;
     for (;;) {
-      const states = await this.#states("{{.Name}} {{.State.Health.Status}}");
+      const states = await this.#states("{{.Name}} {{with .State.Health}}{{.Status}}{{end}}");
       const ill = states.filter((line) => !line.endsWith(" healthy"));
       if (states.length > 0 && ill.length === 0) return;
       if (performance.now() > deadline) {
@@ -82,7 +93,11 @@ export class Project {
       .filter(Boolean);
     if (ids.length === 0) return [];
     const text = await this.#engine.docker(["inspect", "--format", format, ...ids]);
-    return text.trim().split("\n");
+    // That service has ended by then.
+    return text
+      .trim()
+      .split("\n")
+      .filter((line) => !/secrets[-_]1\b/.test(line));
   }
 
   #compose(words: readonly string[]): Promise<string> {

@@ -5,7 +5,7 @@ import type { Project } from "./project.ts";
 
 export const REDIS_IMAGE_FILE = "test/compose/redis-image.yml";
 const PASSWORDS = {
-  official: readFileSync(join(import.meta.dirname, "../../docker/cluster-secret"), "utf8").trim(),
+  official: readFileSync(join(import.meta.dirname, "password"), "utf8").trim(),
   bitnami: "made-up-password",
 };
 

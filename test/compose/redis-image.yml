@@ -24,7 +24,7 @@ services:
       test: ["CMD-SHELL", "valkey-cli --no-auth-warning -a $$REDIS_PASSWORD ping | grep PONG"]
 
 secrets:
-  password: { file: ../../docker/cluster-secret }
+  password: { file: ./password }
 
 volumes:
   official:

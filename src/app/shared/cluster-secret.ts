@@ -7,7 +7,7 @@
 import { isIP } from "node:net";
 import { StartupError } from "../../base/errors.ts";
 import { CommandError } from "../../base/reply-errors.ts";
-import { acceptedSecrets } from "../../base/secrets.ts";
+import { acceptedSecrets, fingerprintOf } from "../../base/secrets.ts";
 import type { ZookeeperAddress } from "../../cluster/coordination/zookeeper-address.ts";
 import type { Config } from "../../config/config.ts";
 import type { ConfigValues } from "../../config/directives.ts";
@@ -15,6 +15,8 @@ import type { Users } from "../../execution/access/users.ts";
 import { isLoopback } from "../../server/ports/network.ts";
 
 const SECRET_BYTES_MIN = 16;
+/** Of the secret that the compose files of 0.14.0 and earlier have published. */
+const PUBLIC_FINGERPRINT = "f35a56cb";
 const REMEDY =
   "Give all nodes and gateways the same cluster-secret or cluster-secret-file, such as the output of `openssl rand -hex 32`. A running cluster gets it node by node with cluster-secret-optional yes";
 
@@ -72,6 +74,10 @@ function restrictionOf(config: Config): string | undefined {
 export function secretOf(config: Config, { readText }: { readonly readText: ReadText }): string {
   loadSecret(config, readText);
   const secret = config.get("cluster-secret");
+  if (fingerprintOf(secret) === PUBLIC_FINGERPRINT)
+    throw new StartupError(
+      "this cluster-secret is public, since earlier compose files had it. Set another one. A running cluster gets it node by node, with this one as cluster-secret-also",
+    );
   const restriction = restrictionOf(config);
   if (restriction !== undefined) requireSecret(config, restriction);
   return secret;

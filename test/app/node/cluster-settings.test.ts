@@ -72,6 +72,8 @@ describe("clusterSettings", () => {
     expect(read("sixteen-characters\n")).toBe("sixteen-characters");
     expect(() => read("short\n")).toThrow("at least 16 characters");
     expect(() => read("", "--cluster-secret", "sixteen-characters")).toThrow("both set");
+    const published = "of-one-machine-only: set CLUSTER_SECRET_FILE to a file with another one";
+    expect(() => read(published)).toThrow("is public");
   });
 
   test("cluster-writer-timeout makes members wait longer for their writer, and the writer for them", () => {
