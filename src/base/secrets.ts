@@ -16,7 +16,7 @@ export const SECRET_NAMES = FIRST_SECRETS.flatMap((name) => [name, `${name}-also
 export type SecretName = (typeof SECRET_NAMES)[number];
 
 export interface SecretSettings {
-  get(name: SecretName | "cluster-secret-file"): string;
+  get(name: SecretName): string;
 }
 
 const FINGERPRINT_DIGITS = 8;
@@ -27,14 +27,6 @@ export function acceptedSecrets(config: SecretSettings, name: FirstSecret): stri
   const second = config.get(`${name}-also`);
   if (first === "") return [];
   return second === "" || second === first ? [first] : [first, second];
-}
-
-export function secretWarnings(config: SecretSettings): string[] {
-  const isMissing = (name: FirstSecret) =>
-    config.get(name) === "" && (name !== "cluster-secret" || config.get(`${name}-file`) === "");
-  return FIRST_SECRETS.filter((name) => isMissing(name) && config.get(`${name}-also`) !== "").map(
-    (name) => `${name}-also has no effect without ${name}: set that, too`,
-  );
 }
 
 /** Returns enough to tell two secrets apart, and too little to log in with. Empty for no secret. */

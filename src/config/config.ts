@@ -9,7 +9,6 @@ import { existsSync, statSync } from "node:fs";
 import { resolve } from "node:path";
 import { readTextFile } from "../base/disk/text-file.ts";
 import { StartupError } from "../base/errors.ts";
-import { secretWarnings } from "../base/secrets.ts";
 import { matchesGlob } from "../base/text/glob.ts";
 import {
   ALL_NAMES,
@@ -39,7 +38,7 @@ import {
   thisMachine,
 } from "./memory-limit.ts";
 import { isFileOfSecret, looksLikePath, NO_SUCH_FILE } from "./mistakes/misplaced-secrets.ts";
-import { refuseEmptySecrets } from "./mistakes/missing-protection.ts";
+import { refuseEmptySecrets, refuseSecondSecretAlone } from "./mistakes/missing-protection.ts";
 import {
   directivesOfModule,
   directiveTextOf,
@@ -283,7 +282,7 @@ export class Config {
     );
     if (this.memoryBytes < LOADED_BYTES_MIN) warnings.push(BUDGET_RAISED);
     this.renamedCommands = renames;
-    warnings.push(...secretWarnings(this));
+    refuseSecondSecretAlone(this);
     this.warnings = warnings;
   }
 

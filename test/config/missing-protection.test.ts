@@ -3,6 +3,7 @@ import { afterAll, expect, test } from "bun:test";
 import * as fs from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { FIRST_SECRETS } from "../../src/base/secrets.ts";
 import { Config } from "../../src/config/config.ts";
 import { DIRECTIVE_NAMES } from "../../src/config/directives.ts";
 import { refuseMissingPrerequisites } from "../../src/config/mistakes/missing-protection.ts";
@@ -60,6 +61,12 @@ test.each(["DKV_ACLFILE", "DKV_BACKUP_KEY_FILE", "DKV_ZOOKEEPER_AUTH"])(
     );
   },
 );
+
+test.each([...FIRST_SECRETS])("%s-also alone is refused", (name) => {
+  const second = `--${name}-also of-sixteen-letters`;
+  expect(() => start({}, second)).toThrow(`without ${name}: set that`);
+  expect(() => start({}, `${second} --${name} of-sixteen-others`)).not.toThrow();
+});
 
 test("the file of a password gives the same one with any line breaks at its end", () => {
   for (const text of ["a b", "a b\n", "a b\n\n", "a b\r\n\r\n", "\ufeffa b\r"])

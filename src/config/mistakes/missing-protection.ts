@@ -1,5 +1,6 @@
 /** Refuses a configuration that asks for a password, a backup or replicas, and would start without them. */
 import { StartupError } from "../../base/errors.ts";
+import { FIRST_SECRETS } from "../../base/secrets.ts";
 import type { ConfigValues, DirectiveName } from "../directives.ts";
 import { type Environment, toVariable, type UnsetVariable } from "../variables.ts";
 
@@ -45,6 +46,15 @@ export function refuseEmptySecrets(
     throw new StartupError(
       `${subject} is empty, so there would be no ${name}. Fill it in, or ${way} to start without`,
     );
+  }
+}
+
+/** A second secret alone would leave the port open. Throws StartupError. */
+export function refuseSecondSecretAlone(config: ConfigValues): void {
+  for (const name of FIRST_SECRETS) {
+    const hasFile = name === "cluster-secret" && config.get("cluster-secret-file") !== "";
+    if (config.get(`${name}-also`) !== "" && config.get(name) === "" && !hasFile)
+      throw new StartupError(`${name}-also protects nothing without ${name}: set that, too`);
   }
 }
 
