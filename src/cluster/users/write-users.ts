@@ -35,7 +35,7 @@ const IN_DOUBT = new CommandError(
   "UNKNOWN the coordinator has not answered, so the users may have changed: send the command again",
 );
 const DENIED = new CommandError(
-  "ERR the coordinator denies access to the cluster's documents: check zookeeper-auth",
+  "ERR the coordinator denies access to the cluster's documents: check cluster-secret and zookeeper-auth",
 );
 const NO_CLUSTER = new CommandError(
   "ERR the coordinator has no cluster at this address: check the directive zookeeper",
