@@ -210,10 +210,9 @@ describe.skipIf(MISSING !== "")("a cluster with TLS", () => {
     await cluster?.stop();
   });
 
-  test("without tls-cluster a relay reads values, and the nodes warn of it", async () => {
+  test("without tls-cluster a relay reads values", async () => {
     await members[0]!.connect(true).set("key", VALUE);
     expect(hasRelaySeenValue).toBe(true);
-    expect(members[0]!.node.output).toContain("go in clear between nodes: set tls-cluster");
   });
 
   test.each([

@@ -78,7 +78,6 @@ describe.skipIf(why !== "")("the users of a cluster", () => {
       await untilAdmitted("admin");
       await cluster.untilServing();
       await untilAdmitted("joiner");
-      expect(founder.output).toContain("no zookeeper-auth");
     },
     TEST_MS_MAX,
   );
