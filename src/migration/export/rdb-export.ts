@@ -9,10 +9,11 @@
  *     [SELECT, HPEXPIREAT …]                      in an AOF: the expiries of fields
  *
  * All keys are judged by one time, that of the start. The magic names the version, so without a given one a first pass over the
- * hashes and streams finds the oldest that holds them.
+ * streams and the paged hashes finds the oldest that holds them.
  */
 
 import type { File } from "../../base/disk/file-system.ts";
+import { RecordType } from "../../base/record/record.ts";
 import { CommandError } from "../../base/reply-errors.ts";
 import { DATABASE_COUNT_MAX } from "../../base/slots/database.ts";
 import { SLOT_COUNT } from "../../base/slots/slot.ts";
@@ -40,11 +41,12 @@ import { quoteBytes } from "../../resp/reply-text.ts";
 import { creationsOf, type IndexCatalog, newestEntries } from "../../search/index/catalog.ts";
 import { indexesOf } from "../../search/index/indexes.ts";
 import { inUnit, type JobStep, type Outlet, type Steps } from "../../store/jobs/job.ts";
+import type { RecordTest } from "../../store/keyspace/scan.ts";
 import type { ScannedKey } from "../../store/keyspace/scanned-key.ts";
 import type { ReadOnlyStore } from "../../store/open-read-only.ts";
 import type { Store } from "../../store/store.ts";
 import { PageContent } from "../../store/types/collections/page.ts";
-import { hasSparseParts } from "../../store/types/collections/root.ts";
+import { contentOf, hasSparseParts } from "../../store/types/collections/root.ts";
 import { ORIGIN_FIELD } from "../files/known-files.ts";
 import { ExpiryCommands } from "./expiry-commands.ts";
 import { describeKey, ExportError } from "./export-error.ts";
@@ -96,7 +98,8 @@ export function exportRdb(
   sources: readonly ExportSource[],
   options: ExportOptions,
 ): Promise<ExportSummary> {
-  return new RdbExport(options).run(sources);
+  const work = new RdbExport(options);
+  return work.run(sources).finally(() => work.close());
 }
 
 interface SourcePage {
@@ -107,6 +110,12 @@ interface SourcePage {
 
 const mayHaveFeatures = (content: number): boolean =>
   content === PageContent.HASH || content === PageContent.STREAM;
+
+/** A hash whose fields expire is never packed. */
+const needsSurvey: RecordTest = (view) => {
+  const content = contentOf(view);
+  return content === PageContent.HASH ? view.type === RecordType.PAGED : mayHaveFeatures(content);
+};
 
 function checkFeatures(dialect: RdbDialect, features: readonly RdbFeature[], key: string): void {
   const lacking = features.find((feature) => !dialect.features.includes(feature));
@@ -123,6 +132,8 @@ class RdbExport {
   readonly #writer = new RdbWriter(undefined, Number.POSITIVE_INFINITY);
   readonly #commands: ExpiryCommands | undefined;
   readonly #outlet: Outlet;
+  /** The store that was read last. The survey ends with the first source, so that one's log is replayed once. */
+  #opened: { readonly source: ExportSource; readonly store: ReadOnlyStore } | undefined = undefined;
   #crc: Crc64 | undefined = undefined;
   #bytes = 0;
   #keyCount = 0;
@@ -207,7 +218,7 @@ class RdbExport {
 
   async #findDialect(sources: readonly ExportSource[]): Promise<RdbDialect> {
     const needed = new Set<RdbFeature>();
-    for (const source of this.#options.isFunctionsOnly ? [] : sources)
+    for (const source of this.#options.isFunctionsOnly ? [] : sources.toReversed())
       await this.#read(
         source,
         (store) => this.#surveySteps(store, needed),
@@ -217,8 +228,16 @@ class RdbExport {
   }
 
   async #read(source: ExportSource, stepsOf: (store: Store) => Steps, scale: Scale) {
-    const opened = await source.open();
-    await this.#runSteps(opened, stepsOf(opened.store), scale).finally(() => opened.close());
+    if (this.#opened?.source !== source) await this.close();
+    this.#opened ??= { source, store: await source.open() };
+    const opened = this.#opened.store;
+    await this.#runSteps(opened, stepsOf(opened.store), scale);
+  }
+
+  async close(): Promise<void> {
+    const opened = this.#opened;
+    this.#opened = undefined;
+    await opened?.store.close();
   }
 
   /** Runs the steps of one store, many in a unit. A step that is interrupted runs again. */
@@ -275,12 +294,17 @@ class RdbExport {
     this.#options.note(`${name} is still fed by ${names}: the file has only what has arrived`);
   }
 
-  *#eachPage(store: Store, database: number, visit: (keys: readonly ScannedKey[]) => Steps): Steps {
+  *#eachPage(
+    store: Store,
+    database: number,
+    visit: (keys: readonly ScannedKey[]) => Steps,
+    accepts?: RecordTest,
+  ): Steps {
     let cursor = 0;
     do {
       const { keys, next } = yield* inUnit(() => {
         store.database = database;
-        return store.keyspace.scan(cursor, PAGE_KEYS);
+        return store.keyspace.scan(cursor, PAGE_KEYS, undefined, undefined, accepts);
       });
       yield* visit(keys);
       cursor = next;
@@ -293,7 +317,12 @@ class RdbExport {
 
   *#surveySteps(store: Store, needed: Set<RdbFeature>): Steps {
     for (let database = 0; database < DATABASE_COUNT_MAX; database++)
-      yield* this.#eachPage(store, database, (keys) => this.#survey(store, database, keys, needed));
+      yield* this.#eachPage(
+        store,
+        database,
+        (keys) => this.#survey(store, database, keys, needed),
+        needsSurvey,
+      );
   }
 
   *#survey(
@@ -303,7 +332,7 @@ class RdbExport {
     needed: Set<RdbFeature>,
   ): Steps {
     for (const scanned of keys) {
-      if (!mayHaveFeatures(scanned.content) || !this.#isSelected(store, scanned.key)) continue;
+      if (!this.#isSelected(store, scanned.key)) continue;
       const facts = yield* inUnit(() => this.#factsOf(store, scanned.key, database));
       for (const feature of facts ? yield* this.#needsOf(store, facts) : []) needed.add(feature);
     }

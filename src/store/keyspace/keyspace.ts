@@ -10,7 +10,7 @@ import type { StoreParts } from "../store-parts.ts";
 import type { IndexHook } from "../units/index-hook.ts";
 import { SEGMENT_FULL } from "../units/interrupt.ts";
 import type { Databases } from "./databases.ts";
-import type { KeyScan, ScanPage } from "./scan.ts";
+import type { KeyScan, RecordTest, ScanPage } from "./scan.ts";
 
 /** Most marks that DBSIZE resolves at once; the Worker resolves more of them. */
 const INLINE_MARKS_MAX = 256;
@@ -113,12 +113,13 @@ export class Keyspace {
   }
 
   /** Returns about `count` keys from `cursor` on, or fewer that match `glob`. The scan ends at `limit`. REQUIRES: a unit is open. */
-  scan(cursor: number, count: number, limit?: number, glob?: Glob): ScanPage {
+  scan(cursor: number, count: number, limit?: number, glob?: Glob, accepts?: RecordTest): ScanPage {
     this.#records.tagNewest();
     const expiryMs = this.#store.work.isOfFeed ? 0 : this.#store.nowMs;
     const page = this.#scan.page(cursor, count, expiryMs, !this.#records.hasWrites, {
       limit,
       glob,
+      accepts,
     });
     this.noteExpired();
     return page;

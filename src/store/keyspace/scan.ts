@@ -79,7 +79,11 @@ export interface ScanScope {
   /** The position at which the scan ends. */
   readonly limit?: number | undefined;
   readonly glob?: Glob | undefined;
+  readonly accepts?: RecordTest | undefined;
 }
+
+/** Chooses keys by the type and the content of their records. The others cost no copy, and do not count as keys of the page. */
+export type RecordTest = (view: RecordView) => boolean;
 
 /** Takes copies of records. */
 export interface RecordCopies {
@@ -192,6 +196,7 @@ export class KeyScan {
   #copies: RecordCopies | undefined = undefined;
   /** Undefined if the current page wants all keys. */
   #pattern: KeyPattern | undefined = undefined;
+  #accepts: RecordTest | undefined = undefined;
   /** Live keys of the current page that the pattern has not dropped, and does not match. */
   #missCount = 0;
   /** The time at which the current page decides what has expired. */
@@ -220,10 +225,11 @@ export class KeyScan {
     count: number,
     nowMs: number,
     isSettled: boolean,
-    { limit = POSITIONS, glob }: ScanScope = {},
+    { limit = POSITIONS, glob, accepts }: ScanScope = {},
   ): ScanPage {
     const { space } = this.#selection;
     const { seed, slotHash } = this.#parts;
+    this.#accepts = accepts;
     this.#pattern =
       glob === undefined || glob.isEverything ? undefined : new KeyPattern(glob, count);
     const [from, to] = this.#pattern?.placeIn(space, seed, slotHash) ?? [
@@ -247,7 +253,7 @@ export class KeyScan {
     copies: RecordCopies,
   ): ScanPage {
     copies.length = 0;
-    this.#pattern = undefined;
+    this.#pattern = this.#accepts = undefined;
     this.#copies = copies;
     this.#bytesMax = bounds.bytesMax;
     try {
@@ -526,7 +532,7 @@ export class KeyScan {
     if (newest === 0 || memtable.segmentAt(newest) !== resident.memory) return;
     const view = this.#view;
     memtable.view(newest, view);
-    if (!isLiveType(view.type) || this.#hasExpired(view)) return;
+    if (!this.#isCandidate(view)) return;
     if (this.#parts.slotMoves.isImporting(view.slot)) return;
     const position = positionOf(view.slot, view.hash);
     const scanned = new ScannedKey(view, position);
@@ -585,7 +591,7 @@ export class KeyScan {
 
   /** Returns true if the page lists the key of this record of tables. */
   #isListed(view: RecordView): boolean {
-    if (!isLiveType(view.type) || this.#hasExpired(view)) return false;
+    if (!this.#isCandidate(view)) return false;
     if (this.#parts.slotMoves.isImporting(view.slot) || this.#isNewerInMemory(view)) return false;
     if (this.#matches(view)) return true;
     this.#missCount++;
@@ -606,6 +612,10 @@ export class KeyScan {
     query.hash = hash;
     query.prefix = prefixOf(slot, hash);
     tables.skipTowards?.(query);
+  }
+
+  #isCandidate(view: RecordView): boolean {
+    return isLiveType(view.type) && !this.#hasExpired(view) && this.#accepts?.(view) !== false;
   }
 
   #hasExpired({ expiry }: RecordView): boolean {

@@ -1,5 +1,5 @@
 /** A payload or a file has the oldest version that holds all of its values, at each `redis-compatibility`. */
-import { afterAll, beforeAll, expect, test } from "bun:test";
+import { afterAll, beforeAll, expect, spyOn, test } from "bun:test";
 import { type ExportOptions, exportRdb } from "../../../src/migration/export/rdb-export.ts";
 import { type RdbFeature, REDIS_70 } from "../../../src/rdb/rdb-dialects.ts";
 import { LoadingServer } from "../../migration/load/loading-server.ts";
@@ -27,6 +27,7 @@ const VALUES: readonly [string, string, number, RdbFeature?][] = [
   ],
 ];
 let dkv: LoadingServer;
+let openCount = 0;
 
 beforeAll(async () => {
   dkv = await LoadingServer.start();
@@ -46,7 +47,10 @@ const versionOf = (payload: unknown): number => `${payload}`.at(-10)!.charCodeAt
 
 async function exported(options: Partial<ExportOptions> = {}): Promise<Buffer> {
   const opened = { store: dkv.server.context.store, epoch: 0, lastIndex: 0, memoryBytes: 0 };
-  const open = async () => ({ ...opened, check() {}, async close() {} });
+  const open = () => {
+    openCount++;
+    return Promise.resolve({ ...opened, check() {}, async close() {} });
+  };
   const pieces: Buffer[] = [];
   await exportRdb([{ name: "a", bytes: 0, open }], {
     dialect: undefined,
@@ -88,6 +92,18 @@ for (const [script, shown, version, feature] of VALUES) {
     expect(await run(shown)).toEqual(expected);
   });
 }
+
+test("finding the version opens the store once, and looks up no string and no small hash", async () => {
+  await run("FLUSHALL; SELECT 0; MSET a 1 b 2; HSET c f 1; HSET d f 1");
+  const lookUps = async (options: Partial<ExportOptions>) => {
+    using findAny = spyOn(dkv.server.context.store, "findAny");
+    openCount = 0;
+    await exported(options);
+    expect(openCount).toBe(1);
+    return findAny.mock.calls.length;
+  };
+  expect(await lookUps({})).toBe(await lookUps({ dialect: REDIS_70 }));
+});
 
 test("a consumer that is made at 7.0 has one time, so Redis 7.0 takes its stream", async () => {
   const script = `FLUSHALL; ${READ}; XGROUP CREATECONSUMER k g idle; DUMP k`;
