@@ -2,7 +2,8 @@
  * Tells the files of Redis beside a store that dkv has read or written from those with other data. Only their content counts, so
  * a copy of the directory changes nothing.
  *
- *     own       EXPORTED names it; or its field `dkv-origin` names this store, and no later save was made: it was not put back
+ *     own       EXPORTED names it; or its field `dkv-origin` names this store, and it is neither older than the last save nor newer
+ *               than the store: neither of them was put back
  *     read      IMPORTED has its fingerprint: the sizes, beginnings and ends of its files
  *     unread    any other. It stops a start, and no save replaces it
  */
@@ -27,6 +28,8 @@ export interface KnownFilesParts {
   readonly config: Config;
   readonly fileSystem: FileSystem;
   readonly directory: string;
+  /** The log's next sequence at the start; undefined if the store is not open. */
+  readonly nextSequence?: number;
 }
 
 function bytesAt(file: File, offset: number): Buffer {
@@ -64,14 +67,14 @@ export class KnownFiles {
 
   /** Returns the path of its one file if dkv has written it. */
   ownFileOf({ path, hasManifest }: RedisFiles): string | undefined {
-    const { fileSystem } = this.#parts;
+    const { fileSystem, nextSequence = Infinity } = this.#parts;
     const base = hasManifest ? join(dirname(path), AOF_BASE) : path;
     if (!fileSystem.exists(path) || !fileSystem.exists(base)) return undefined;
     if (hasManifest && this.#read(path, (file) => `${bytesAt(file, 0)}`) !== AOF_MANIFEST)
       return undefined;
-    const isOwn =
-      this.exports.names(base) || (this.sequenceIn(base) ?? -1) >= this.exports.sequence;
-    return isOwn ? base : undefined;
+    if (this.exports.names(base)) return base;
+    const sequence = this.sequenceIn(base) ?? -1;
+    return sequence >= this.exports.sequence && sequence <= nextSequence ? base : undefined;
   }
 
   isUnread(files: RedisFiles): boolean {

@@ -8,11 +8,9 @@
  * An import that fails deletes its store and IMPORTING, which leaves the directory as Redis had it. Any other start
  * is refused beside files that dkv has not read (files/known-files.ts).
  */
-import type { FileSystem } from "../../base/disk/file-system.ts";
 import { DiskError, StartupError } from "../../base/errors.ts";
 import type { Logger } from "../../base/logger.ts";
 import { FIRST_SEQUENCE } from "../../base/record/record.ts";
-import type { Config } from "../../config/config.ts";
 import { followedSource } from "../../execution/following.ts";
 import {
   AofError,
@@ -25,13 +23,10 @@ import type { Server } from "../../server/server.ts";
 import { ImportMarker, type ImportRecord } from "../../store/directory/import-marker.ts";
 import { IMPORTING_FILE } from "../../store/directory/layout.ts";
 import type { Store } from "../../store/store.ts";
-import { KnownFiles } from "../files/known-files.ts";
+import { KnownFiles, type KnownFilesParts } from "../files/known-files.ts";
 import { loadRedisFiles, reasonOfFailure } from "./first-start-load.ts";
 
-interface PlaceParts {
-  readonly config: Config;
-  readonly fileSystem: FileSystem;
-  readonly directory: string;
+interface PlaceParts extends KnownFilesParts {
   /** For a check beside the running server: nothing is written. */
   readonly isReadOnly?: boolean;
 }
@@ -182,9 +177,10 @@ export class FirstStart {
   }
 
   /** Called after a store that was there has been opened. As prepare(), if nothing was ever written to it; closes it on an error. */
-  static async prepareFor(store: Store, parts: FirstStartParts): Promise<FirstStart | undefined> {
+  static async prepareFor(store: Store, given: FirstStartParts): Promise<FirstStart | undefined> {
+    const parts = { ...given, nextSequence: store.log.nextSequence };
     try {
-      if (store.log.nextSequence === FIRST_SEQUENCE) return FirstStart.prepare(parts);
+      if (parts.nextSequence === FIRST_SEQUENCE) return FirstStart.prepare(parts);
       refuseUnread(
         parts,
         `${parts.directory} has other data, which dkv has stored. To serve that, move the files away; dkv import with --replace then adds their keys. To serve only the files' data, put them into an empty dir`,

@@ -5,8 +5,10 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { DiskError, StartupError } from "../../../src/base/errors.ts";
+import { ORIGIN_FIELD } from "../../../src/migration/files/known-files.ts";
 import { passRedisFiles } from "../../../src/migration/load/first-start.ts";
 import { checkDirectory } from "../../../src/store/check/check-directory.ts";
+import { readIdentity } from "../../../src/store/directory/identity.ts";
 import { Log } from "../../../src/wal/log.ts";
 import { string } from "../../commands/dump/old-encodings.ts";
 import { CrashStates, seededRandom } from "../../support/crash-states.ts";
@@ -248,6 +250,21 @@ test("only the content tells the imported files from those that Redis has writte
     await expect(node.start()).rejects.toThrow("dkv has not read");
     expect(() => passRedisFiles(node.parts)).toThrow("dkv has not read");
   }
+});
+
+test("a store that was put back does not take a later export of itself for its own", async () => {
+  const exportAt = (image: DiskImage, sequence: number) => {
+    const { directoryId } = readIdentity(new StartingNode(image).fileSystem, DIRECTORY);
+    const origin = [250, string(ORIGIN_FIELD), string(`${directoryId} ${sequence}`)];
+    return overlaid(image, { "dump.rdb": rdbOf("REDIS0010", origin, text("from", "later")) });
+  };
+  const first = await beside({ "dump.rdb": RDB }).start();
+  const { nextSequence } = first.server.context.store.log;
+  await first.stop();
+  const image = first.fileSystem.image();
+  expect(await served(exportAt(image, nextSequence))).toBe("from=rdb");
+  await expect(exportAt(image, nextSequence + 1).start()).rejects.toThrow("dkv has not read");
+  expect(await served(exportAt(await imageAfterStart({}), nextSequence))).toBe("from=later");
 });
 
 test("after an import by 0.14.0 the times decide, once", async () => {
