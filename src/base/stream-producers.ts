@@ -4,6 +4,8 @@ export const PRODUCER_SECONDS_MAX = 86_400;
 export const PRODUCER_NAMES_MAX = 10_000;
 /** A producer and a name together: they are part of a key of a tree. */
 export const NAMING_BYTES_MAX = 2000;
+/** The length of a name that IDMPAUTO makes, as in Redis. */
+export const AUTO_NAME_BYTES = 16;
 
 export interface ProducerState {
   /** How long a name is remembered. */

@@ -8,7 +8,7 @@ import { ManagedDkv } from "../support/managed-dkv.ts";
 import { connect, RandomWrites } from "../support/random-writes.ts";
 import { expectEqual, runToolHere, verify } from "../support/verify.ts";
 import * as planted from "../tools/verify/planted-differences.ts";
-import { PEERS, startPeer } from "./peers.ts";
+import { isRedis88, PEERS, startPeer } from "./peers.ts";
 import { askPort, startPeerCluster } from "./redis-cluster.ts";
 
 setDefaultTimeout(180_000);
@@ -48,6 +48,7 @@ describe.each([...PEERS])("$name", (peer) => {
     ...planted.PLANTED,
     ...(peer.major >= 7 ? planted.PLANTED_SINCE_7 : []),
     ...(hasFieldExpiries ? planted.PLANTED_FIELD_EXPIRIES : []),
+    ...(isRedis88(peer) ? planted.PLANTED_PRODUCERS : []),
   ];
 
   test("planted differences from dkv are found, whichever is the source", async () => {

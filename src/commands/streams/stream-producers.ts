@@ -4,6 +4,7 @@
 import { countWork } from "../../base/progress.ts";
 import { CommandError } from "../../base/reply-errors.ts";
 import {
+  AUTO_NAME_BYTES,
   NAMING_BYTES_MAX,
   type NamedEntry,
   NO_PRODUCERS,
@@ -28,7 +29,6 @@ import { replyId } from "./stream-replies.ts";
 
 type Naming = Omit<NamedEntry, "id">;
 
-const AUTO_NAME_BYTES = 16;
 const TOO_LONG = new CommandError(
   `ERR a producer ID and an idempotent ID have at most ${NAMING_BYTES_MAX} bytes together: use shorter ones`,
 );

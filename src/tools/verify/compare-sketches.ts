@@ -37,7 +37,7 @@ type AnyShape = SketchShape<CountMinField | TopKField | DigestField>;
 type DumpedType = Exclude<SketchType, typeof CUCKOO_TYPE>;
 
 /** A longer sketch is not read: it would be in memory whole, at both servers and here. */
-const DUMPED_BYTES_MAX = 256 << 20;
+export const DUMPED_BYTES_MAX = 256 << 20;
 const MEAN = "mean, as a share of the largest sample";
 const MEAN_TOLERANCE = 1e-9;
 

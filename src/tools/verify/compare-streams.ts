@@ -1,7 +1,10 @@
-/** Compares two streams: counters, groups, entries, consumers and pending entries. */
+/** Compares two streams: counters, groups, entries, consumers, pending entries and producers. */
 
+import type { ByteBudget } from "../../base/memory/byte-budget.ts";
 import { itemsOf, mapOf, type ReplyValue } from "../client/reply-value.ts";
 import type { PendingReply, RemoteValue, StreamEntryReply } from "../remote/remote-value.ts";
+import { holding } from "./compare-modules.ts";
+import { compareProducers, compareSettings } from "./compare-producers.ts";
 import {
   type Difference,
   differs,
@@ -21,32 +24,52 @@ const DELIVERY_SLACK_MS = 1000;
 type Fields = ReadonlyMap<string, ReplyValue>;
 type Sides = readonly [source: RemoteValue, target: RemoteValue];
 
+interface Outline {
+  readonly counters: Fields;
+  readonly groups: ReadonlyMap<string, Fields>;
+}
+
 /** Returns the first difference that is not tolerable, or else the first one that is. */
 export async function compareStreams(
   sides: Sides,
-  pageLength: number,
+  page: { readonly length: number; readonly bytes: number },
+  budget: ByteBudget,
 ): Promise<Difference | undefined> {
-  let tolerated: Difference | undefined;
-  for await (const difference of differencesOf(sides, pageLength)) {
-    if (difference.isTolerable !== true) return difference;
-    tolerated ??= difference;
-  }
-  return tolerated;
+  let counters: Fields[] = [];
+  const found = await holding(budget, page.bytes, async () => {
+    const [a, b] = await both(sides, outlineOf);
+    counters = [a.counters, b.counters];
+    let tolerated: Difference | undefined;
+    for await (const difference of differencesOf(sides, a, b, page.length)) {
+      if (difference.isTolerable !== true) return difference;
+      tolerated ??= difference;
+    }
+    return tolerated;
+  });
+  if (found !== undefined && found.isTolerable !== true) return found;
+  return (await compareProducers(sides, counters, budget)) ?? found;
 }
 
-async function* differencesOf(sides: Sides, pageLength: number): AsyncGenerator<Difference> {
-  const [a, b] = await both(sides, async (side) => {
-    const [info, groups] = await side.ask(
-      ["XINFO", "STREAM", side.key],
-      ["XINFO", "GROUPS", side.key],
-    );
-    return { counters: mapOf(info), groups: byName(groups) };
-  });
+async function outlineOf(side: RemoteValue): Promise<Outline> {
+  const [info, groups] = await side.ask(
+    ["XINFO", "STREAM", side.key],
+    ["XINFO", "GROUPS", side.key],
+  );
+  return { counters: mapOf(info), groups: byName(groups) };
+}
+
+async function* differencesOf(
+  sides: Sides,
+  a: Outline,
+  b: Outline,
+  pageLength: number,
+): AsyncGenerator<Difference> {
   for (const name of COUNTERS) {
     const [ours, theirs] = [a.counters.get(name), b.counters.get(name)];
     if (ours !== undefined && theirs !== undefined && ours !== theirs)
       yield differs("stream counter", name, `${ours}`, `${theirs}`);
   }
+  yield* compareSettings(a.counters, b.counters);
   const names = new Set([...a.groups.keys(), ...b.groups.keys()]);
   for (const name of names) yield* compareGroups(name, a.groups.get(name), b.groups.get(name));
   for await (const [ours, theirs] of zipped(sides, (side) => side.entries(pageLength)))

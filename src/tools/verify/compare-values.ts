@@ -103,9 +103,10 @@ async function compareCollections(
   const [a, b] = await Promise.all([source.size(type), target.size(type)]);
   const pageLength = Math.min(a.pageLength, b.pageLength);
   const bytes = Math.ceil(Math.max(a.pageBytes, b.pageBytes));
+  if (type === "stream")
+    return compareStreams([source, target], { length: pageLength, bytes }, budget);
   await budget.acquire(bytes);
   try {
-    if (type === "stream") return await compareStreams([source, target], pageLength);
     if (type === "hash" || type === "set")
       return await compareUnordered([source, target], type, { ...b, pageLength });
     if (a.length !== b.length) return differs("contents", "length", a.length, b.length);

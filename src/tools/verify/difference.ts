@@ -16,6 +16,7 @@ export type DifferenceKind =
   | "group"
   | "consumer"
   | "pending entry"
+  | "producer"
   | "library"
   | "index"
   | "alias"

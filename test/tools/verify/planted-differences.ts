@@ -95,6 +95,17 @@ export const PLANTED_FIELD_EXPIRIES = parse(`
   other field expiry | field expiry | HSET K a 1 | HPEXPIREAT K ${LATE} FIELDS 1 a | HPEXPIREAT K 4102444800001 FIELDS 1 a
   same field expiry  |              | HSET K a 1 b 2; HPEXPIREAT K ${LATE} FIELDS 1 a | |`);
 
+const NAMED = `XADD K ${LATE}-1 f v; XADD K ${LATE}-2 f v; XIDMPRECORD K p a ${LATE}-1`;
+
+/** Both sides have to know idempotent producers. */
+export const PLANTED_PRODUCERS = parse(`
+  no producer    | producer | XADD K ${LATE}-1 f v | XIDMPRECORD K p a ${LATE}-1 |
+  other name     | producer | ${NAMED} | XIDMPRECORD K p b ${LATE}-2 | XIDMPRECORD K p c ${LATE}-2
+  extra producer | producer | ${NAMED} | | XIDMPRECORD K q a ${LATE}-2
+  duration       | producer | XADD K 1-1 f v | XCFGSET K IDMP-DURATION 7; XIDMPRECORD K p a 1-1 | XIDMPRECORD K p a 1-1
+  same producers |          | XADD K 1-1 f v; ${NAMED} | XIDMPRECORD K p expired 1-1 |
+  same automatic |          | ${NAMED} | XIDMPRECORD K p 0123456789abcdef ${LATE}-2 | XIDMPRECORD K p fedcba9876543210 ${LATE}-2`);
+
 export async function plant(
   server: RemoteKeyspace,
   side: "source" | "target",

@@ -24,6 +24,7 @@ import {
   kindsOf,
   PLANTED,
   PLANTED_FIELD_EXPIRY,
+  PLANTED_PRODUCERS,
   PLANTED_SINCE_7,
   PLANTED_TOLERABLE,
   plant,
@@ -77,6 +78,17 @@ describe.skipIf(!HAS_REDIS)("verify", () => {
     expect(found).toMatchObject({ status: 1, result: "different", undecided: [] });
     const strict = await report(dkv.port, "--strict", "--match", "deliveries");
     expect(strict.different).toMatchObject([{ source: "1", target: "7" }]);
+  });
+
+  test("the producers of streams are compared, but not their expired IDs", async () => {
+    await plant(target, "source", PLANTED_PRODUCERS, 1);
+    await plant(target, "target", PLANTED_PRODUCERS, 2);
+    const [from, to] = [1, 2].map((database) => `redis://127.0.0.1:${dkv.port}/${database}`);
+    const found = JSON.parse((await verify(from!, to!, "--json")).stdout);
+    expect([kindsFound(found.different), found.undecided]).toEqual([
+      kindsOf(PLANTED_PRODUCERS),
+      [],
+    ]);
   });
 
   test("the program names keys, databases and libraries, and ends with 1", async () => {
