@@ -47,8 +47,7 @@ const LAYOUT: Layout = {
     "migration/files": "base config rdb store",
     "migration/load":
       "base commands config execution migration/files migration/psync rdb resp search server store",
-    "migration/export":
-      "base cluster commands execution lsm migration/files rdb resp search store",
+    "migration/export": "base cluster commands execution lsm migration/files rdb resp search store",
     tools: "base config health migration/psync rdb resp",
   },
   folderOrder: {
