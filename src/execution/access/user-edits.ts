@@ -46,7 +46,8 @@ export function withEditedUsers(
 
 /**
  * Returns `stored` after the configured passwords have changed from `before` to `now`, which are rules such as `#5e88…`.
- * Passwords that commands have added stay, unless they had replaced all configured ones: then the edit replaces them.
+ * Passwords that commands have added stay, unless both they and the edit have replaced all former ones. A password that a
+ * command has removed may have leaked, so it does not come back beside a new one.
  * A removed `requirepass` changes nothing, and a `default` without a password gets it at each node (stored-users.ts).
  */
 export function withEditedPasswords(
@@ -61,8 +62,9 @@ export function withEditedPasswords(
   const added = now.filter((rule) => !before.includes(rule) && !has(rule));
   const removed = before.filter((rule) => !now.includes(rule) && has(rule));
   if (added.length + removed.length === 0) return stored;
-  if (!before.some(has)) rules.passwords.clear();
+  if (!before.some((rule) => has(rule) || now.includes(rule))) rules.passwords.clear();
   for (const rule of removed) rules.passwords.delete(rule.slice(1));
-  for (const rule of rules.passwords.size === 0 ? now : added) rules.apply(rule);
+  for (const rule of added) rules.apply(rule);
+  if (rules.passwords.size === 0) for (const rule of now) rules.apply(rule);
   return new Map(stored).set(DEFAULT_USER, rules.text());
 }

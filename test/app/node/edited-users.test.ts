@@ -211,6 +211,13 @@ describe.each([
     expect(passwordsOf(site.start(0))).toEqual(["first"]);
     expect(passwordsOf(site.start(0, ...password("second")))).toEqual(["second"]);
   });
+
+  test("does not get back a password that a command has replaced, when a second one is added", () => {
+    const site = new Site(isCluster);
+    site.set(site.start(0, ...password("first")), "default", "third");
+    const users = site.start(0, ...password("first"), "--requirepass-also", "second");
+    expect(passwordsOf(users)).toEqual(["second", "third"]);
+  });
 });
 
 describe("a server by itself", () => {
