@@ -132,7 +132,7 @@ function checkData(
   const place = { config, fileSystem, directory: config.get("dir"), isReadOnly: true };
   return [
     ...settings.attempt("settings-refused", () => requireCopies(config, kept)),
-    ...settings.attempt("directory-unusable", () => refuseUnreadInCluster(place)),
+    ...settings.attempt("redis-files-unread", () => refuseUnreadInCluster(place)),
   ];
 }
 

@@ -39,7 +39,7 @@ const CORRECT = "Correct that in the file.";
 
 const REMEDIES: Partial<Record<MachineFindingName, string>> = {
   "settings-refused": CORRECT,
-  "directory-unusable": "Until then the node does not start.",
+  "redis-files-unread": "Until then the node does not start.",
 };
 
 const canonical = ({ name }: Assignment) => lookUp(name)?.name ?? name.toLowerCase();

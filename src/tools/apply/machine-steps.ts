@@ -1,6 +1,11 @@
 /** The steps that change one machine. `cluster apply` runs them through SSH, and `cluster install --update` on the machine itself. */
 import { FORMATS, formatOfVersion } from "../../base/record/formats.ts";
-import { endsStart, findingText, type MachineFindingName } from "../setup/machine-findings.ts";
+import {
+  endsStart,
+  findingText,
+  type MachineFinding,
+  type MachineFindingName,
+} from "../setup/machine-findings.ts";
 import { EXIT_FAILED, ToolError } from "../tool-error.ts";
 import type { MachineFolder } from "./folder/cluster-folder.ts";
 import type { MachineService } from "./folder/services.ts";
@@ -80,16 +85,31 @@ export function packageSteps(
   ];
 }
 
-/** These findings need nothing that the package or a later step brings. */
-const OF_SETTINGS: readonly MachineFindingName[] = [
+/** These findings hold on an empty machine, too: the package mends none of them. */
+const WITHOUT_PACKAGE: readonly MachineFindingName[] = [
   "folder-incomplete",
   "settings-refused",
   "tls-files-refused",
   "certificate-untrusted",
+  "redis-files-unread",
 ];
 
+function obstaclesAmong(findings: readonly MachineFinding[], { flags }: MachineContext) {
+  return findings.filter((each) => endsStart(each) && !flags.despite?.includes(each.name));
+}
+
+const isBackupNew = ({ machine, state }: MachineChange) =>
+  state.version === undefined ||
+  installedSettings(state).get("backup-to") !== machine.settings.get("backup-to");
+
+/** Returns true if the steps before the machine's check may end the finding. */
+function isMendedFirst({ name }: MachineFinding, change: MachineChange): boolean {
+  if (change.state.version === undefined) return !WITHOUT_PACKAGE.includes(name);
+  return name === "backup-directory-unusable" && isBackupNew(change);
+}
+
 /**
- * Has the program that will run judge the settings, where no step would do so first: on an empty machine, and in a dry run.
+ * Has the program that will run check the machines, where no step would do so first: on an empty machine, and in a dry run.
  * Throws ToolError with the obstacles of all machines.
  */
 export async function requireStartable(
@@ -98,7 +118,8 @@ export async function requireStartable(
 ): Promise<void> {
   const { debian, flags } = context;
   const obstacles: string[] = [];
-  for (const { machine, state, needsPackage, services } of changes) {
+  for (const change of changes) {
+    const { machine, state, needsPackage, services } = change;
     const isChanged = needsPackage || services.some(({ files }) => files.size > 0);
     const isDue = state.version === undefined ? needsPackage : flags.dryRun === true && isChanged;
     if (!isDue) continue;
@@ -106,9 +127,8 @@ export async function requireStartable(
       machine,
       needsPackage ? debian : undefined,
     );
-    for (const each of findings)
-      if (OF_SETTINGS.includes(each.name) && !flags.despite?.includes(each.name))
-        obstacles.push(findingText(each));
+    for (const each of obstaclesAmong(findings, context))
+      if (!isMendedFirst(each, change)) obstacles.push(findingText(each));
   }
   if (obstacles.length > 0)
     throw new ToolError(obstacles.join("\n"), {
@@ -126,10 +146,8 @@ export function checkSteps(context: MachineContext, change: MachineChange): Step
   const session = sessionOf(context, machine);
   const isNew = state.version === undefined;
   const backup = machine.backupDirectory;
-  const isBackupNew =
-    isNew || installedSettings(state).get("backup-to") !== machine.settings.get("backup-to");
   const steps = isNew ? packageSteps(context, change) : [];
-  if (backup !== undefined && isBackupNew)
+  if (backup !== undefined && isBackupNew(change))
     steps.push({
       title: `${machine.host}: let dkv write ${backup}`,
       run: () => session.prepareBackup(backup),
@@ -139,9 +157,7 @@ export function checkSteps(context: MachineContext, change: MachineChange): Step
       machine,
       needsPackage && !isNew ? context.debian : undefined,
     );
-    const obstacles = findings.filter(
-      (each) => endsStart(each) && !context.flags.despite?.includes(each.name),
-    );
+    const obstacles = obstaclesAmong(findings, context);
     if (obstacles.length > 0)
       throw new ToolError(obstacles.map(findingText).join("\n"), { exitCode: EXIT_FAILED });
     for (const { weight, title, advice } of findings)

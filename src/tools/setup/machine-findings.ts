@@ -18,6 +18,7 @@ export const MACHINE_FINDINGS = {
   "port-unusable": "critical",
   "file-unreadable": "critical",
   "directory-unusable": "critical",
+  "redis-files-unread": "critical",
   "backup-directory-unusable": "critical",
   "backup-not-mounted": "critical",
   "secret-exposed": "critical",

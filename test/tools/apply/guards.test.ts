@@ -248,6 +248,22 @@ describe("cluster apply refuses", () => {
     expect(HOSTS.map((host) => machine(host).version)).toEqual([undefined, undefined, undefined]);
   });
 
+  test("in a dry run all that a machine's check would, and Redis's files also on an empty machine", async () => {
+    bench.set("maxclients", "500");
+    for (const finding of ["redis-files-unread", "secret-exposed", "directory-unusable"] as const) {
+      machine("db2").finding = finding;
+      await expectRefusal({ dryRun: true }, `db2 has ${finding}`);
+    }
+    machine("db2").finding = "backup-directory-unusable";
+    bench.set("backup-to", "/var/backups/dkv/other");
+    await expectEnd(bench.apply({ dryRun: true }), 0, "let dkv write");
+    bench = Bench.afterInit();
+    machine("db2").finding = "zookeeper-cannot-run";
+    await expectEnd(bench.apply({ package: packageOf(NEW), dryRun: true }), 0);
+    machine("db2").finding = "redis-files-unread";
+    await expectRefusal({ package: packageOf(NEW) }, "db2 has redis-files-unread");
+  });
+
   test("to install a package if the format has risen while the operator read the plan", async () => {
     const site = siteWithDelay(() => {
       for (const host of HOSTS) machine(host).services["dkv"]!.data!.format = 11;

@@ -121,6 +121,8 @@ function lookingMethods(world: World, machine: ModelMachine) {
       const refused = settings.lineOf("replicaof");
       if (refused !== undefined)
         return [machineFinding("settings-refused", `${refused.place}: not in a cluster`, "")];
+      if (machine.finding !== undefined)
+        return [machineFinding(machine.finding, `${machine.host} has ${machine.finding}`, "")];
       if (backupDirectory === undefined || machine.canWriteBackup) return [];
       return [
         machineFinding("backup-directory-unusable", `dkv cannot write ${backupDirectory}`, ""),

@@ -9,6 +9,7 @@ import { formatOfVersion } from "../../../src/base/record/formats.ts";
 import { MachineFolder } from "../../../src/tools/apply/folder/cluster-folder.ts";
 import { type MachineService, SERVICES } from "../../../src/tools/apply/folder/services.ts";
 import type { OwedWork, ServiceState } from "../../../src/tools/apply/machine/machine-session.ts";
+import type { MachineFindingName } from "../../../src/tools/setup/machine-findings.ts";
 
 const CATCH_UP_TICKS = 3;
 const FOUNDERS = 3;
@@ -55,6 +56,8 @@ export interface ModelMachine {
   applied: Record<string, string>;
   replaced: ModelFiles[];
   canWriteBackup: boolean;
+  /** Its check has this finding. */
+  finding?: MachineFindingName;
   lockHolder?: string | undefined;
   /** By unit. A service appears when it is first looked at. */
   services: Record<string, ModelService>;
@@ -67,6 +70,8 @@ export interface ModelSecrets {
   backupKey: string;
   /** The hashes of the user default, if the cluster has stored it. */
   storedPasswords?: string[];
+  /** The names of the other stored users. */
+  storedUsers?: string[];
 }
 
 export interface ModelBackup {

@@ -249,8 +249,10 @@ const CAUSES: Record<MachineFindingName, readonly Row[]> = {
     [/has not answered/, all(set({ hanging: "/mnt" }), add("dkv.conf", "aclfile /mnt/users"))],
   ],
   "secret-exposed": [[/secrets.conf has a secret/, chmod("secrets.conf", 0o644), "installed"]],
+  "redis-files-unread": [
+    [/has not read .*dump.rdb/, put("/var/lib/dkv/data/dump.rdb", "REDIS0009")],
+  ],
   "directory-unusable": [
-    [/has not read .*dump.rdb/, put("/var/lib/dkv/data/dump.rdb", "REDIS0009"), "installed"],
     [
       /dkv.conf:<end>: dir .*unmounted is missing/,
       all(
