@@ -131,6 +131,11 @@ export function knowsSecretLogin(version: string): boolean {
   return compareVersions(version, "0.15.0") >= 0;
 }
 
+/** Returns true if a gateway of `version` admits no client that the nodes refuse. */
+export function knowsNodeRules(version: string): boolean {
+  return compareVersions(version, "0.15.0") >= 0;
+}
+
 /** Returns true if `version` of dkv understands the numbers of forwarded commands, and the questions about their outcome. */
 export function knowsReceipts(version: string): boolean {
   return compareVersions(version, "0.13.0") >= 0;

@@ -16,6 +16,7 @@ import {
   requireWayBack,
 } from "./refusals.ts";
 import { observeAll, prepareSteps, rollSteps } from "./rolling.ts";
+import { requireNoGatewayUsers } from "./stored-users.ts";
 import { checkCluster } from "./waiting.ts";
 
 const RESCUE_HINT =
@@ -102,7 +103,8 @@ export async function planChanges(context: ProcedureContext): Promise<ProcedureP
   const cluster = await context.cluster.look();
   const { isServing, problem } = cluster;
   if (isServing || folder.record.cluster !== "beginning") requireSurvivors(context, isServing);
-  requireSameSecrets(context);
+  await requireSameSecrets(context);
+  await requireNoGatewayUsers(context);
   requireWayBack(context, cluster);
   const steps = await rollSteps(context);
   const failing = steps.length > 0 && isServing ? await checkCluster(context) : [];
@@ -135,6 +137,7 @@ export const MATCH_FOLDER: ApplyProcedure = {
     const isFirst = !hasData && folder.record.cluster !== "begun";
     if (!hasData && !isFirst) requireSurvivors(context, false);
     requireMachines(context);
+    if (isFirst) await requireNoGatewayUsers(context, true);
     const plan = isFirst ? firstSetUp(context) : await planChanges(context);
     const isNew = isFirst || folder.record.cluster === "beginning";
     const lastWords = [

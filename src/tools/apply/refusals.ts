@@ -13,6 +13,7 @@ import { type FileSet, MachineFolder } from "./folder/cluster-folder.ts";
 import { directiveOf } from "./folder/settings-text.ts";
 import type { MachineState } from "./machine/machine-session.ts";
 import type { ProcedureContext } from "./procedure.ts";
+import { hasReplacedPassword } from "./stored-users.ts";
 
 const GATEWAYS_SINCE = "0.13.0";
 const REDIS8_SINCE = "0.14.0";
@@ -233,19 +234,21 @@ function runsNode({ services }: MachineFolder, state: MachineState | undefined):
 }
 
 /** Throws ToolError if the folder has a secret that no running node has. A single machine that differs is mended. */
-export function requireSameSecrets({ folder, states }: ProcedureContext): void {
+export async function requireSameSecrets(context: ProcedureContext): Promise<void> {
+  const { folder, states } = context;
   const running = folder.machines.filter((it) => runsNode(it, states.get(it.host)));
+  const installed = running.map((it) => installedFolder(it, states.get(it.host)!));
   for (const [name, [first, second]] of Object.entries(SECRETS)) {
     const accepts = (one: MachineFolder, other: MachineFolder) =>
       first(one) === undefined || [undefined, first(one), second(one)].includes(first(other));
-    const isChanged = (machine: MachineFolder) => {
-      const installed = installedFolder(machine, states.get(machine.host)!);
-      return !accepts(installed, machine) || !accepts(machine, installed);
-    };
-    if (running.length > 1 && running.every(isChanged))
-      throw new ToolError(`${folder.path} has another ${name} than the running nodes`, {
-        hint: `Take the folder's newest copy, or put the former value back and run: dkv cluster rotate ${name}`,
-      });
+    const isChanged = (machine: MachineFolder, at: number) =>
+      !accepts(installed[at]!, machine) || !accepts(machine, installed[at]!);
+    if (running.length < 2 || !running.every(isChanged)) continue;
+    const [former, next] = [installed.map((it) => first(it)!), first(running[0]!)!];
+    if (name === "password" && (await hasReplacedPassword(context, former, next))) continue;
+    throw new ToolError(`${folder.path} has another ${name} than the running nodes`, {
+      hint: `Take the folder's newest copy, or put the former value back and run: dkv cluster rotate ${name}`,
+    });
   }
 }
 

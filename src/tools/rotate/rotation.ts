@@ -114,7 +114,6 @@ function requireReady(context: RotateContext, isNew: boolean): void {
       });
   }
   requireMachines(context);
-  requireSameSecrets(context);
 }
 
 /** Returns a line for each group of machines whose files change alike. */
@@ -219,6 +218,7 @@ async function plan(rotation: Rotation, given: RotateContext): Promise<Procedure
       hint: `First run: ${commandFor(`rotate ${name}`, folder)}`,
     });
   requireReady(context, begun === undefined);
+  await requireSameSecrets(context);
   if (begun !== undefined)
     return { notes: ["This continues a rotation."], ...planRounds(rotation, context) };
   await rotation.requireStart(context);

@@ -1,5 +1,4 @@
 /** The rotations of the password and of the cluster's secret: lines in the machines' settings (base/secrets.ts). */
-import { createHash } from "node:crypto";
 import { basename, join } from "node:path";
 import { decodeText } from "../../base/disk/text-file.ts";
 import { fingerprintOf } from "../../base/secrets.ts";
@@ -8,6 +7,7 @@ import type { ClusterFolder, FolderEdits, MachineFolder } from "../apply/folder/
 import { connectionOf, passwordIn } from "../apply/folder/folder-connection.ts";
 import { withDirective } from "../apply/folder/settings-text.ts";
 import type { Step } from "../apply/procedure.ts";
+import { hashOf } from "../apply/stored-users.ts";
 import { ANY_GATEWAY } from "../setup/machine-files.ts";
 import { ToolError } from "../tool-error.ts";
 import { type InForce, requireInForce, secretFieldsOf } from "./in-force.ts";
@@ -111,9 +111,7 @@ export const SECRET: Rotation = {
   end: () => ({ edits: [], words: ["The nodes have a new secret. Clients need no change."] }),
 };
 
-const hashOf = (password: string) => createHash("sha256").update(password).digest("hex");
-
-/** Once the cluster has stored the user `default`, `requirepass` has no effect. Without that, ACL SETUSER would store it. */
+/** A stored `default` follows the round later, and on 0.14.0 never. If there is none, ACL SETUSER would store it. */
 function storedUserStep(context: RotateContext, added: string, removed?: string): Step[] {
   // `!` fails for a hash that the user lacks, as in a repeated step.
   const removal = removed === undefined ? [] : [`#${hashOf(removed)}`, `!${hashOf(removed)}`];

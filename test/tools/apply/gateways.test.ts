@@ -17,6 +17,30 @@ test("a gateway gets the nodes' users and renamed commands, and nothing of the b
   expect([...files].join()).not.toMatch(/backup|sentinel|cluster-machine/);
 });
 
+test("an upgrade is refused while a gateway has users and the cluster has none", async () => {
+  const bench = await servingWithClients({ gateways: ["app1"] });
+  const withUser = (text: string) => `${text}user ann on nopass +@read\n`;
+  const upgrade = async (each: Bench) =>
+    (await each.apply({ package: packageOf("0.15.0"), dryRun: true })).text;
+  const refusal = /app1\/secrets.conf:\d+: a gateway does not start with users/;
+  bench.edit("app1/secrets.conf", withUser);
+  expect((await bench.apply()).exitCode).toBe(0);
+  expect(await upgrade(bench)).toMatch(refusal);
+  const remedies: ((each: Bench) => unknown)[] = [
+    (each) => each.edit("db2/secrets.conf", withUser),
+    ({ world }) => Object.assign(world.secrets!, { storedUsers: ["bob"] }),
+    ({ world }) => Object.assign(world.secrets!, { storedPasswords: ["any"] }),
+  ];
+  for (const remedy of remedies) {
+    const copy = bench.copy();
+    remedy(copy);
+    expect(await upgrade(copy)).toContain("app1: install dkv 0.15.0");
+  }
+  const empty = Bench.afterInit({ gateways: ["app1"] });
+  empty.edit("app1/secrets.conf", withUser);
+  expect(await upgrade(empty)).toMatch(refusal);
+});
+
 test("every rotation reaches the gateways, and lets the hosts of any-gateway follow in its pause", async () => {
   const bench = await servingWithClients({ tls: true, gateways: ["app1", "app2", "any-gateway"] });
   const { world } = bench;

@@ -90,9 +90,9 @@ export function noteRefusals(world: World): void {
   world.outages.push(...found.filter((each) => !world.outages.includes(each)));
 }
 
-/** Answers INFO secrets, and ACL SETUSER default with rules for hashes. */
+/** Answers INFO secrets, ACL USERS, ACL GETUSER default, and ACL SETUSER default with rules for hashes. */
 export function answerOf(world: World, node: Process, words: readonly string[]): string {
-  const secrets = world.secrets!;
+  const { secrets } = world;
   const { settings } = loadedBy(node);
   if (words.join(" ") === "INFO secrets") {
     const certificates = [identityOf(node), authoritiesOf(node)].flatMap((it) =>
@@ -102,18 +102,20 @@ export function answerOf(world: World, node: Process, words: readonly string[]):
       ...SECRET_NAMES.map(
         (it) => `${it.replaceAll("-", "_")}:${fingerprintOf(settings.get(it) ?? "")}`,
       ),
-      `default_user_stored:${secrets.storedPasswords === undefined ? 0 : 1}`,
+      `default_user_stored:${secrets?.storedPasswords === undefined ? 0 : 1}`,
       `tls_serials:${certificates.map(({ serialNumber }) => serialNumber)}`,
     ].join("\r\n");
   }
+  const hashes = new Set(secrets?.storedPasswords ?? acceptedBy(node, "requirepass").map(hashOf));
+  if (words.join(" ") === "ACL GETUSER default") return `flags,on,passwords,${[...hashes]}`;
+  if (words.join(" ") === "ACL USERS") return `${[...(secrets?.storedUsers ?? []), "default"]}`;
   if (words.slice(0, 3).join(" ") !== "ACL SETUSER default")
     throw new Error(`the model has no answer to ${words[0]}`);
-  const hashes = new Set(secrets.storedPasswords ?? acceptedBy(node, "requirepass").map(hashOf));
   for (const rule of words.slice(3)) {
     if (rule.startsWith("#")) hashes.add(rule.slice(1));
     else if (!hashes.delete(rule.slice(1))) throw new Error("the user lacks this password");
   }
-  secrets.storedPasswords = [...hashes];
+  secrets!.storedPasswords = [...hashes];
   return "OK";
 }
 

@@ -10,6 +10,7 @@ import type { RotateFlags } from "../../../src/tools/rotate/rotation.ts";
 import { removeCertificates, TestAuthority } from "../../support/certificates.ts";
 import { Bench, HOSTS, LATER_HOSTS, NEW, OLD, packageOf, removeBenches } from "../apply/bench.ts";
 import { emptyMachine } from "../apply/model.ts";
+import { hashOf } from "../apply/model-secrets.ts";
 import { KilledError, ModelSite } from "../apply/model-site.ts";
 import { BACKUP, lose, loseName, write } from "../apply/rescue-scenarios.ts";
 import { credentialsOf, rotate, rotation, servingWithClients } from "./scenarios.ts";
@@ -183,6 +184,20 @@ test("a rotation refuses a folder that the nodes do not run", async () => {
   const text = withDirective(loaded!.files["secrets.conf"]!, "requirepass", "by CONFIG SET");
   loaded!.files = { ...loaded!.files, "secrets.conf": text };
   await expectRefusal(bench, "password", "db2 has another requirepass in force");
+});
+
+test("apply takes the password of CONFIG SET into the settings, but none that the former one outlasts", async () => {
+  const bench = await servingWithClients();
+  const former = credentialsOf(bench).password;
+  bench.edit("password", () => "by CONFIG SET\n");
+  for (const name of ["requirepass", "sentinel-password"]) setSecret(bench, name, "by CONFIG SET");
+  for (const stored of [[former], ["another"], [former, "by CONFIG SET"]]) {
+    bench.world.secrets!.storedPasswords = stored.map(hashOf);
+    expect((await bench.apply()).text).toContain("another password than the running nodes");
+  }
+  bench.world.secrets!.storedPasswords = [hashOf("by CONFIG SET")];
+  expect((await bench.apply()).exitCode).toBe(0);
+  expect(await rotate(bench, "password")).toContain("Both passwords work now");
 });
 
 test("a rotation replaces no key or second password of the operator's", async () => {

@@ -108,7 +108,6 @@ function requireRest(context: Context, rest: readonly MachineFolder[]): void {
       hint: "Name all lost machines in --replace, with commas.",
     });
   for (const machine of rest) requireOwnMachine(machine, context.states.get(machine.host)!);
-  requireSameSecrets(context);
 }
 
 async function requireReplaceable(context: Context, rest: readonly MachineFolder[]): Promise<void> {
@@ -211,6 +210,7 @@ async function plan(context: Context): Promise<ProcedurePlan> {
     return { notes: [`${hostsText(fresh)} took that place already.`], steps: [] };
   for (const { host } of folder.machines) requireProgram(context, host, context.states.get(host)!);
   requireRest(context, rest);
+  await requireSameSecrets(context);
   requireNoOtherCluster(context);
   const uncleared = fresh.filter(({ host }) => !(isContinued && earlier.cleared?.includes(host)));
   if (uncleared.length > 0) await requireReplaceable(context, rest);

@@ -340,7 +340,7 @@ async function plan(given: ProcedureContext<ApplyFlags>): Promise<ProcedurePlan>
   const { folder: named, flags, states } = given;
   for (const { host } of named.machines) requireProgram(given, host, states.get(host)!);
   requireNoOtherCluster(given);
-  requireSameSecrets(given);
+  await requireSameSecrets(given);
   const source = sourceOf(given);
   const described = await describeAll(given, named.nodes, "before");
   const earlier = unfinishedRestore({ ...given, source, described });
