@@ -329,6 +329,7 @@ export class ClusterServer implements RunningNode {
       clock,
       logger: this.#log,
       onFatal,
+      nodeId: this.#node.identity.nodeId,
       secrets: () => linkSecrets(config),
       isLinked: () => this.member?.isServing === true || this.member?.hearsWriter === true,
       hasOlder: () => {

@@ -11,7 +11,7 @@ import {
 import { openCoordinator } from "../../../src/app/node/open-coordinator.ts";
 import { SystemClock } from "../../../src/base/clock.ts";
 import { UNLOGGED } from "../../../src/base/logger.ts";
-import { SECRET_PATH } from "../../../src/cluster/coordination/paths.ts";
+import { presencePath, SECRET_PATH } from "../../../src/cluster/coordination/paths.ts";
 import { requireSecret, SecretKeeper } from "../../../src/cluster/coordination/secret-keeper.ts";
 import { loginsOf } from "../../../src/cluster/coordination/zookeeper-access.ts";
 import type { ZookeeperCoordinator } from "../../../src/cluster/coordination/zookeeper-coordinator.ts";
@@ -26,7 +26,7 @@ if (MISSING !== "") console.warn(`skipped: tests with a real ZooKeeper: ${MISSIN
 
 setDefaultTimeout(120_000);
 
-const DOCUMENTS = ["/cluster", "/users", "/sets", "/sets/one"];
+const DOCUMENTS = ["/cluster", "/users", "/presence", "/sets", "/sets/one"];
 const ALL = ["/", ...DOCUMENTS];
 const opened: ZookeeperCoordinator[] = [];
 let zookeeper: Zookeeper;
@@ -54,8 +54,10 @@ async function startNode(secrets: readonly string[], auth = "") {
   const coordinator = await visit(secrets, auth);
   const clock = new SimulatedClock(0);
   const state = { secrets, isLinked: true, hasOlder: false };
+  const nodeId = `${opened.length}`.padStart(40, "0");
+  await coordinator.create(presencePath(nodeId), bytes(""), "ephemeral");
   new SecretKeeper({
-    ...{ coordinator, clock, logger: UNLOGGED },
+    ...{ coordinator, clock, nodeId, logger: UNLOGGED },
     protect: (mayClose) => coordinator.protect(mayClose),
     secrets: () => state.secrets,
     isLinked: () => state.isLinked,
@@ -142,6 +144,26 @@ describe.skipIf(MISSING !== "")("SecretKeeper", () => {
     requireSecret(stored, ["new"]);
     expect(() => requireSecret(stored, ["old"])).toThrow("another cluster-secret");
   });
+
+  test.each(["follows", "is gone"])(
+    "keeps the former login while a node is two rounds behind, until that node %s",
+    async (end) => {
+      await makeCluster(["old"]);
+      const [slow, fast] = [await startNode(["old"]), await startNode(["old"])];
+      await slow.settle();
+      for (const round of [["old", "new"], ["new", "old"], ["new"]]) {
+        fast.change(...round);
+        await fast.settle();
+        expect(await readable(slow.coordinator)).toEqual(ALL);
+        requireSecret(await slow.coordinator.read(SECRET_PATH), ["old"]);
+      }
+      expect(await readable(await visit(["new"]))).toEqual(ALL);
+      slow.change("old", "new");
+      await (end === "is gone" ? slow.coordinator.close() : slow.settle());
+      await fast.settle();
+      expect(await readable(await visit(["old"]))).toEqual([]);
+    },
+  );
 
   test("catches up with a rotation that ZooKeeper has missed", async () => {
     await makeCluster(["old"]);
