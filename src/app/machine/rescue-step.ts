@@ -35,7 +35,14 @@ import { Service } from "./service.ts";
 
 const USER = "dkv";
 /** The directives that lead to the repository and to ZooKeeper, and the passwords for `--own-password`. */
-const PASSED = ["backup-key-file", "backup-s3-*", "zookeeper*", "tls-*", "requirepass*"];
+const PASSED = [
+  "backup-key-file",
+  "backup-s3-*",
+  "zookeeper*",
+  "cluster-secret*",
+  "tls-*",
+  "requirepass*",
+];
 const FAILURE = /^(dkv|error): /;
 
 type Environment = Pick<SetupEnvironment, "system" | "clock" | "fileSystem" | "stderr" | "command">;

@@ -5,12 +5,16 @@ import { join } from "node:path";
 import { runRescueStep } from "../../../src/app/machine/rescue-step.ts";
 import { SystemClock } from "../../../src/base/clock.ts";
 import { DiskFileSystem } from "../../../src/base/disk/file-system.ts";
+import { CLUSTER_PATH } from "../../../src/cluster/coordination/paths.ts";
+import { loginsOf } from "../../../src/cluster/coordination/zookeeper-access.ts";
 import { encodeMemberState } from "../../../src/cluster/node/member-file.ts";
 import { MachineFolder } from "../../../src/tools/apply/folder/cluster-folder.ts";
 import { ShellRescue } from "../../../src/tools/apply/machine/machine-rescue.ts";
+import { connect, connected } from "../../cluster/coordination/zookeeper-harness.ts";
 import { ExportScene, run } from "../../migration/export/export-support.ts";
 import { MockS3 } from "../../support/mock-s3.ts";
 import { S3_BUCKET, S3Server, whyNoMoto } from "../../support/s3-server.ts";
+import { whyNoZookeeper, Zookeeper } from "../../support/zookeeper.ts";
 import { FolderMachine } from "../setup/folder-machine.ts";
 
 const KEY = "5".repeat(64);
@@ -101,6 +105,29 @@ test("the second key opens a backup, as the folder's and as a source's", async (
   const both = await rescue.planRestore(NEWEST, { ...source, secondKey: base64(KEY) });
   expect(both.plan.history).toBe(plan.history);
 });
+
+test.skipIf(whyNoZookeeper() !== "")(
+  "a restore logs in at ZooKeeper by the folder's secret",
+  async () => {
+    const zookeeper = await Zookeeper.start(1);
+    const address = `127.0.0.1:${zookeeper.servers[0]!.clientPort}/restored`;
+    const kindRead = async (...secrets: string[]) => {
+      const visitor = await connected(connect(address, { logins: loginsOf("", secrets) }));
+      return (await visitor.read(CLUSTER_PATH).finally(() => visitor.close())).kind;
+    };
+    try {
+      const cluster = `cluster-enabled yes\nzookeeper ${address}\ncluster-secret ${KEY}`;
+      const { rescue, system } = machineWith(`backup-to /var/backups/main\n${cluster}`, KEY);
+      const repository = system.pathOf("/var/backups/main");
+      fs.mkdirSync(repository, { recursive: true });
+      await backUp("with-secret", "--backup-to", repository);
+      await rescue.foundCluster(await rescue.planRestore(NEWEST));
+      expect([await kindRead(), await kindRead(KEY)]).toEqual(["unavailable", "ok"]);
+    } finally {
+      await zookeeper.stop();
+    }
+  },
+);
 
 test("no restore is planned for a node that is too small for the backup's log segments", async () => {
   const { rescue, system } = machineWith("backup-to /var/backups/main\nmaxmemory 799mb", KEY);
