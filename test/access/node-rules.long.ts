@@ -177,3 +177,26 @@ test("CONFIG SET requirepass at a gateway holds at the nodes when it is answered
       ]),
     ).toEqual([expect.stringContaining("WRONGPASS"), "OK"]);
 });
+
+test("CONFIG GET shows no requirepass that has been replaced elsewhere", async () => {
+  const shown = async (each: ClusterProcess, password: string) =>
+    (
+      await each.pipeline([
+        ["AUTH", password],
+        ["CONFIG", "GET", "requirepas?"],
+      ])
+    )[1];
+  const hidden = ["requirepass", "(redacted)"];
+  expect([await shown(gateway, "newest"), await shown(replica, "newest")]).toEqual([
+    ["requirepass", "newest"],
+    hidden,
+  ]);
+  await replica.pipeline([
+    ["AUTH", "newest"],
+    ["CONFIG", "SET", "requirepass", "new"],
+  ]);
+  expect([await shown(gateway, "new"), await shown(primary, "new")]).toEqual([
+    hidden,
+    ["requirepass", "new"],
+  ]);
+});

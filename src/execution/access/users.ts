@@ -149,6 +149,14 @@ export class Users {
     return user.accepts(password) ? user : undefined;
   }
 
+  /** Returns true if `password` is a value of `requirepass` that `default` refuses, as after CONFIG SET at another node. */
+  isReplaced(password: string): boolean {
+    const { config } = this.#options;
+    const configured = [config.get("requirepass"), config.getOfSources("requirepass")];
+    if (password === "" || !configured.includes(password)) return false;
+    return this.authenticate(DEFAULT_USER, toBytes(password)) === undefined;
+  }
+
   logIn(client: Client, user: User): void {
     this.#admitted.delete(client);
     client.user = user;

@@ -33,7 +33,7 @@ export interface SentinelService {
   /** Empty: none. */
   readonly passwords: readonly string[];
   /** The users of the data port. Their `default` does not apply here. */
-  readonly users: Pick<Users, "authenticate" | "named" | "lease" | "newcomer">;
+  readonly users: Pick<Users, "authenticate" | "named" | "lease" | "newcomer" | "isReplaced">;
   /** The error for SENTINEL FAILOVER of any client; undefined if that depends on the login. */
   readonly whyNoFailover: string | undefined;
   readonly redisVersion: string;

@@ -21,6 +21,8 @@ const NO_RIGHT =
   "NOPERM this user has no permissions to run the 'sentinel|failover' command: it needs the rule +cluster|failover";
 const NO_LOGIN =
   "NOPERM a failover needs a login, as at the data port: log in as a user with the rule +cluster|failover, or set sentinel-password";
+const REPLACED_PASSWORD =
+  "NOPERM this port's password is a requirepass that the data port refuses by now: log in as a user with the rule +cluster|failover, or give the nodes another sentinel-password";
 const HELP = [
   "SENTINEL <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
   "CKQUORUM <master-name>",
@@ -160,7 +162,8 @@ function checkQuorum({ reply }: SentinelContext, set: MonitoredSet): void {
 function denialOfFailover({ service, client }: SentinelContext): string | undefined {
   const { users, passwords, whyNoFailover } = service;
   if (whyNoFailover !== undefined) return whyNoFailover;
-  if (client.user === undefined && passwords.length > 0) return undefined;
+  if (client.user === undefined && passwords.length > 0)
+    return passwords.some((each) => users.isReplaced(each)) ? REPLACED_PASSWORD : undefined;
   if (!users.lease.isCurrent) return UNCONFIRMED;
   if (client.user !== undefined)
     return client.user.mayCall(CLUSTER_FAILOVER) ? undefined : NO_RIGHT;

@@ -66,6 +66,16 @@ test("SENTINEL FAILOVER needs the right to CLUSTER FAILOVER, or the port's own p
   expect(failovers).toBe(2);
 });
 
+test("a password that the data port has given up begins no failover", async () => {
+  fixture.config.renew({ "sentinel-password": "data" });
+  expect(await ask("AUTH data", FAILOVER)).toEqual(["OK", "OK"]);
+  fixture.users.install(new Map(USERS).set("default", "on >new +@all"));
+  expect(await ask("AUTH data", ADDRESS, FAILOVER, "AUTH operator tools", FAILOVER)).toEqual([
+    ...["OK", ["127.0.0.1", "7001"]],
+    ...[expect.stringMatching(/^-NOPERM .* another sentinel-password/), "OK", "OK"],
+  ]);
+});
+
 test("a node that cannot confirm its users trusts only the port's own password", async () => {
   const operator = await logIn("operator", "tools");
   fixture.users.lease = { ...NO_LEASE, isCurrent: false };
