@@ -4,7 +4,6 @@ import { toBytes } from "../../base/bytes/byte-text.ts";
 import { isValueSince0140, REDIS8_FORMAT } from "../../base/record/formats.ts";
 import { CommandError } from "../../base/reply-errors.ts";
 import { nodesBelow } from "../../cluster/format-gate.ts";
-import { REDACTED } from "../../config/catalogue.ts";
 import {
   refuseOwnAdmission,
   rewriteConfiguration,
@@ -39,9 +38,8 @@ function get(context: CommandContext): void {
   reply.map(found.size);
   for (const [key, [name, value]] of found) {
     reply.bulkString(name);
-    // Other nodes get only the hash of a new password.
-    if (key === "requirepass" && server.cluster !== undefined && server.users.isReplaced(value))
-      reply.bulkString(REDACTED);
+    if (key === "requirepass" && server.cluster !== undefined)
+      reply.bulkString(server.users.shownRequirepass);
     else reply.bulkString(isPlain && key === "cluster-enabled" ? "no" : value);
   }
 }

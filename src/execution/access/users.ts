@@ -7,6 +7,7 @@
  */
 import { toBytes } from "../../base/bytes/byte-text.ts";
 import type { Clock } from "../../base/clock.ts";
+import { REDACTED } from "../../config/catalogue.ts";
 import type { Config } from "../../config/config.ts";
 import type { Client } from "../client.ts";
 import { TOPIC_KINDS } from "../pubsub/topics.ts";
@@ -155,6 +156,12 @@ export class Users {
     const configured = [config.get("requirepass"), config.getOfSources("requirepass")];
     if (password === "" || !configured.includes(password)) return false;
     return this.authenticate(DEFAULT_USER, toBytes(password)) === undefined;
+  }
+
+  /** For CONFIG GET in a cluster, whose other nodes get only the hash of a new password. */
+  get shownRequirepass(): string {
+    const password = this.#options.config.get("requirepass");
+    return this.isReplaced(password) ? REDACTED : password;
   }
 
   logIn(client: Client, user: User): void {
