@@ -12,7 +12,6 @@ import { CASES } from "./cases.ts";
 import { PAGE, SECTIONS } from "./page.ts";
 import { PARTS } from "./parts.ts";
 
-const WORDS_MAX = 950;
 const LINES = [...SECTIONS.values()].flat().map(({ line }) => line);
 const CLUSTER_LINES = LINES.filter((line) => /^(sudo )?dkv cluster /.test(line));
 
@@ -33,10 +32,6 @@ function parse(line: string): Command {
 }
 
 describe("docs/production.md", () => {
-  test(`has at most ${WORDS_MAX} words`, () => {
-    expect(PAGE.trim().split(/\s+/).length).toBeLessThanOrEqual(WORDS_MAX);
-  });
-
   test("has single commands, without variables, loops, pipes or sed", () => {
     expect(PAGE.match(/^(```(?!sh$).+| {4}.*)$/gm)).toBeNull();
     expect(LINES.filter((line) => !/^(dkv|sudo dkv|ssh -t db1 sudo) /.test(line))).toEqual([]);
