@@ -15,9 +15,9 @@ import { SLOT_COUNT, SLOT_HASHES, type SlotHash } from "../src/base/slots/slot.t
 import { integerArgument } from "../src/tools/client/connection-options.ts";
 import {
   allNodes,
-  ClusterCamera,
   type ClusterPicture,
-} from "../src/tools/cluster/cluster-picture.ts";
+  ClusterPoller,
+} from "../src/tools/cluster/cluster-poller.ts";
 import { headline, statusTable } from "../src/tools/cluster/cluster-report.ts";
 import { findingsIn, isGrave } from "../src/tools/cluster/picture-findings.ts";
 import { styleFor } from "../src/tools/terminal/text-table.ts";
@@ -192,7 +192,7 @@ function overview(picture: ClusterPicture): string {
 
 /** Returns a picture that is `wanted`. A node may still be starting then, so it waits a while for one without faults. */
 async function picturedWhen(
-  camera: ClusterCamera,
+  poller: ClusterPoller,
   msMax: number,
   wanted: (picture: ClusterPicture) => boolean,
 ): Promise<ClusterPicture> {
@@ -202,7 +202,7 @@ async function picturedWhen(
     const dead = [zookeeper, ...nodes.values()].find((each) => each?.isRunning === false);
     if (dead !== undefined) throw new ToolError(`${dead.name} has ended:\n${dead.lastWords}`);
     try {
-      const picture = await camera.take();
+      const picture = await poller.take();
       if (wanted(picture)) {
         const isWhole = !findingsIn(picture).some(isGrave);
         if (!isWhole && settledMs === undefined)
@@ -340,8 +340,8 @@ function shapeOf(flags: Flags, directory: ClusterDirectory): ClusterShape {
   };
 }
 
-function cameraOn({ firstPort: port }: ClusterDirectory): ClusterCamera {
-  return new ClusterCamera([{ host: "127.0.0.1", port }], {
+function pollerOn({ firstPort: port }: ClusterDirectory): ClusterPoller {
+  return new ClusterPoller([{ host: "127.0.0.1", port }], {
     clock: new SystemClock(),
     password: "",
   });
@@ -373,9 +373,9 @@ async function runCluster(): Promise<void> {
   const started = startNodes(directory);
   const last = directory.ports().at(-1);
   say(`ZooKeeper at ${shape.zookeeper}; ${started.length} nodes at ports ${flags.port} to ${last}`);
-  const camera = cameraOn(directory);
+  const poller = pollerOn(directory);
   try {
-    const picture = await picturedWhen(camera, READY_MS_MAX, ({ isOk }) => isOk);
+    const picture = await picturedWhen(poller, READY_MS_MAX, ({ isOk }) => isOk);
     say(overview(picture));
     if (isPlain(picture)) sayHowToConnect(directory, shape.sentinelPort);
     advise(directory, !isPlain(picture));
@@ -391,7 +391,7 @@ async function runCluster(): Promise<void> {
     await stopAll();
     process.exit(1);
   } finally {
-    camera.close();
+    poller.close();
   }
 }
 
@@ -402,9 +402,9 @@ function slotsOfSet({ sets }: ClusterPicture, ports: ReadonlySet<number>): numbe
 }
 
 /** New nodes take the places of those that are gone before they form a set. */
-async function refuseUnlessWhole(camera: ClusterCamera): Promise<void> {
+async function refuseUnlessWhole(poller: ClusterPoller): Promise<void> {
   try {
-    const picture = await camera.take();
+    const picture = await poller.take();
     if (isPlain(picture))
       fail(
         `A plain cluster has one replica set. Make it sharded first: bin/dkv cluster mode sharded -p ${program.opts<Flags>().port}`,
@@ -423,8 +423,8 @@ async function refuseUnlessWhole(camera: ClusterCamera): Promise<void> {
 
 async function addSet(): Promise<void> {
   const directory = openDirectory();
-  const camera = cameraOn(directory);
-  await refuseUnlessWhole(camera);
+  const poller = pollerOn(directory);
+  await refuseUnlessWhole(poller);
   if (!existsSync(directory.configFile(directory.firstPort)))
     fail(
       `The cluster at port ${directory.firstPort} has its data elsewhere: no configuration in ${near(directory.path)}`,
@@ -441,22 +441,22 @@ async function addSet(): Promise<void> {
       : `${ports.length} more nodes: ports ${ports[0]} to ${ports.at(-1)}`,
   );
   try {
-    say(overview(await picturedWithShare(camera, new Set(ports))));
+    say(overview(await picturedWithShare(poller, new Set(ports))));
   } catch (error) {
     if (!(error instanceof ToolError)) throw error;
     fail(`${error.message}\nWhat the nodes say is in ${near(directory.path)}/*.log`);
   } finally {
-    camera.close();
+    poller.close();
   }
 }
 
 /** Says now and then how many slots the set has that these nodes form. */
 function picturedWithShare(
-  camera: ClusterCamera,
+  poller: ClusterPoller,
   ports: ReadonlySet<number>,
 ): Promise<ClusterPicture> {
   let saidMs = performance.now();
-  return picturedWhen(camera, SHARE_MS_MAX, (picture) => {
+  return picturedWhen(poller, SHARE_MS_MAX, (picture) => {
     const slots = slotsOfSet(picture, ports);
     const share = Math.floor(
       SLOT_COUNT / picture.sets.filter((set) => set.slots.length > 0).length,

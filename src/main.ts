@@ -44,7 +44,7 @@ import { restartProgram } from "./base/process/own-program.ts";
 import { keepPidFile } from "./base/process/pid-file.ts";
 import { ServiceManager } from "./base/process/service-manager.ts";
 import { widenPool } from "./base/process/thread-pool.ts";
-import { giveUpData } from "./cluster/node/leave-set.ts";
+import { giveUpData } from "./cluster/operator/leave-set.ts";
 import { type Config, type ConfigSources, whyNoReload } from "./config/config.ts";
 import { informationFor } from "./config/help.ts";
 import { LOADED_BYTES_MIN } from "./config/memory-limit.ts";

@@ -10,7 +10,7 @@ import { randomBytes } from "node:crypto";
 import { mkdirSync, readFileSync, statfsSync } from "node:fs";
 import { rm } from "node:fs/promises";
 import { holdsWithin } from "../../scripts/start/waiting.ts";
-import { healingText, readHealing } from "../../src/base/slots/healing-report.ts";
+import { healingText, readHealing } from "../../src/base/reports/healing-report.ts";
 import { bytesText } from "../../src/base/text/figures.ts";
 import { command, encodeCommand, info, pipeline } from "../client.ts";
 import {

@@ -4,8 +4,8 @@
  * Positions are indexes of frames, since these mean the same on every node of a set; bytes of log do not.
  */
 
-import type { EnsembleReport } from "../base/slots/ensemble-report.ts";
-import type { CopyRefusal, HealingReport } from "../base/slots/healing-report.ts";
+import type { EnsembleReport } from "../base/reports/ensemble-report.ts";
+import type { CopyRefusal, HealingReport } from "../base/reports/healing-report.ts";
 import type { SessionState } from "./coordination/coordinator.ts";
 import type { Audience } from "./endpoint.ts";
 import type { LinkOutcome } from "./links/link-report.ts";
@@ -106,7 +106,7 @@ export interface ReplicationStatus {
   readonly takeovers: Takeovers;
 }
 
-/** What a node has found out about long messages within its set (links/giving-way.ts). */
+/** What a node has found out about long messages within its set (leadership/step-down-policy.ts). */
 export interface LinksStatus {
   /** The last trial of the link to each other node. A node before 0.12.0 has none. */
   readonly links: readonly { nodeId: string; outcome: LinkOutcome; msAgo: number }[];

@@ -18,8 +18,8 @@ import {
   type NodePlace,
   risksOf,
   type SetRisk,
-} from "../base/slots/failure-domains.ts";
-import { DEFAULT_PRIORITY } from "../base/slots/replica-priority.ts";
+} from "../base/placement/failure-domains.ts";
+import { DEFAULT_PRIORITY } from "../base/placement/replica-priority.ts";
 import { SLOT_COUNT } from "../base/slots/slot.ts";
 import type { SlotRange } from "../base/slots/slot-ranges.ts";
 import type { NodeDocument, ReplicaSetDocument } from "./coordination/documents.ts";

@@ -1,9 +1,9 @@
 /**
  * The scope of each directive, with its reason. In a plain cluster CONFIG SET changes a shared directive on all nodes
- * (routing/pubsub/shared-settings.ts), and any other on the node that gets it.
+ * (routing/shared-state/shared-settings.ts), and any other on the node that gets it.
  *
  * A new directive does not compile until it is in SCOPES. It is shared if a client could tell by a reply, or by stored data, which
- * node is the primary. A shared directive needs a probe in test/routing/pubsub/directive-probes.ts.
+ * node is the primary. A shared directive needs a probe in test/routing/shared-state/directive-probes.ts.
  */
 import { DIRECTIVE_NAMES, DIRECTIVES, type DirectiveName } from "./directives.ts";
 

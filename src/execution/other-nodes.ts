@@ -21,7 +21,7 @@ export interface OtherNodes {
   passOn(to: TopologyNode, client: Client, usersVersion: number): Promise<Buffer | undefined>;
 }
 
-/** Implemented by routing/pubsub/shared-state.ts. Broker.holdReply() waits until the other nodes have a change. */
+/** Implemented by routing/shared-state/shared-state.ts. Broker.holdReply() waits until the other nodes have a change. */
 export interface SharedChanges {
   /** Called after a script has entered this node's cache, or is now kept as SCRIPT LOAD does. */
   shareScript(script: Script): void;

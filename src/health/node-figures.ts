@@ -1,5 +1,5 @@
 /** The figures of one node, as the console shows them. This file has only types, so the browser's code can import it. */
-import type { CopyRefusal, HealingReport } from "../base/slots/healing-report.ts";
+import type { CopyRefusal, HealingReport } from "../base/reports/healing-report.ts";
 
 export interface BackupFigures {
   /** Age of the newest moment that can be restored; undefined before the first base is complete. */

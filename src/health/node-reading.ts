@@ -1,5 +1,5 @@
 /** One node's reply to INFO, and the figures that follow from it and the reply before. */
-import { readHealing, readRefusal } from "../base/slots/healing-report.ts";
+import { readHealing, readRefusal } from "../base/reports/healing-report.ts";
 import type { BackupFigures, DiskFigures, FollowingFigures, NodeFigures } from "./node-figures.ts";
 
 /** A counter that has grown counts as growing for this long. */

@@ -5,7 +5,7 @@
  *     the tools       CLUSTER SHARDS and PLACES of one node, INFO of every node
  *     /metrics        its node's topology, and that node's own INFO summary
  */
-import type { NodePlace, SetRisk } from "../base/slots/failure-domains.ts";
+import type { NodePlace, SetRisk } from "../base/placement/failure-domains.ts";
 import type { SlotRange } from "../base/slots/slot-ranges.ts";
 import type { NodeFigures } from "./node-figures.ts";
 import type { NodeReading } from "./node-reading.ts";

@@ -7,7 +7,7 @@
  *     only machines that stay                    stays
  *     both or neither                            may leave
  */
-import { domainOf } from "../base/slots/failure-domains.ts";
+import { domainOf } from "../base/placement/failure-domains.ts";
 import { countedNodes, type Observation, type ObservedNode } from "./observation.ts";
 
 interface ServerAddress {

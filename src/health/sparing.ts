@@ -1,5 +1,5 @@
 /** Decides whether every replica set still takes writes when some nodes go now: for `cluster stop` and `cluster check --without`. */
-import { membersNeeded } from "../base/slots/failure-domains.ts";
+import { membersNeeded } from "../base/placement/failure-domains.ts";
 import { counted } from "../base/text/figures.ts";
 import {
   isAnswering,

@@ -15,7 +15,7 @@ import type { Piece } from "../resp/reply-writer.ts";
 import { encodedBytesMax, moveRequest, writeRequest } from "../resp/request-encoder.ts";
 import type { ForwardOutcome, ForwardUnit, UnitUser } from "./forward-unit.ts";
 import type { LostOwners } from "./lost-owners.ts";
-import type { ReceiptTerms } from "./once/floors.ts";
+import type { ReceiptTerms } from "./once/receipt-watermarks.ts";
 import type { RemoteWatch } from "./remote-watch.ts";
 
 /** Lane.turn of a lane that no unit may join. */

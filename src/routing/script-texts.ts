@@ -4,7 +4,7 @@
  *
  * A script of SCRIPT LOAD is loaded at the owner, too, so that other scripts do not push it out. Any other one is sent as EVAL.
  *
- * In a plain cluster no text goes along: the writer has all scripts (pubsub/shared-state.ts), and its SCRIPT FLUSH has to count.
+ * In a plain cluster no text goes along: the writer has all scripts (shared-state/shared-state.ts), and its SCRIPT FLUSH has to count.
  */
 
 import type { CurrentTopology } from "../cluster/current-topology.ts";

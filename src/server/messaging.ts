@@ -10,8 +10,8 @@ import { Tracking } from "../execution/pubsub/tracking.ts";
 import type { RoutedNode } from "../routing/forward-unit.ts";
 import { MessageMesh } from "../routing/pubsub/message-mesh.ts";
 import { endMovedShards } from "../routing/pubsub/moved-shards.ts";
-import type { SharedState } from "../routing/pubsub/shared-state.ts";
 import type { Redirects } from "../routing/redirects.ts";
+import type { SharedState } from "../routing/shared-state/shared-state.ts";
 
 export interface MessagingOptions extends BrokerOptions {
   readonly config: Config;

@@ -14,8 +14,8 @@ import type { TopologySet } from "../cluster/topology.ts";
 import type { ServerContext } from "../execution/handler.ts";
 import { askNode, type RoutedNode } from "../routing/forward-unit.ts";
 import { isSameOwner } from "../routing/lost-owners.ts";
-import { takesQuestions } from "../routing/once/floors.ts";
 import { decodeNumber, encodeNumber } from "../routing/once/outcome-messages.ts";
+import { takesQuestions } from "../routing/once/receipt-watermarks.ts";
 import { endOfEpoch } from "./peers/outcome-search.ts";
 import type { Session } from "./session/session.ts";
 

@@ -7,7 +7,7 @@ import { TlsSetup } from "../../src/app/node/tls-setup.ts";
 import { SystemClock } from "../../src/base/clock.ts";
 import { DiskFileSystem } from "../../src/base/disk/file-system.ts";
 import { createLogger } from "../../src/base/logger.ts";
-import { MemberFile } from "../../src/cluster/node/member-file.ts";
+import { MemberFile } from "../../src/cluster/start/member-file.ts";
 import { Config } from "../../src/config/config.ts";
 import { removeCertificates } from "../support/certificates.ts";
 import { type ClusterProcess, DkvCluster, until } from "../support/dkv-cluster.ts";

@@ -1,7 +1,7 @@
 /** A process on a host of the lab. It tells a crash from an end that the campaign has caused. */
 
 import { LocalProcess } from "../../scripts/start/local-process.ts";
-import { CANNOT_OPEN } from "../../src/cluster/node/damaged-start.ts";
+import { CANNOT_OPEN } from "../../src/cluster/start/damaged-start.ts";
 
 export class LabProcess extends LocalProcess {
   #isPaused = false;

@@ -4,8 +4,8 @@
  * Roles and states take turns over the faults of a region, so that each region meets all of them. DKV_DISK_MATRIX=all runs every cell.
  */
 import { describe, expect, test } from "bun:test";
-import { isDamage } from "../../src/cluster/node/damaged-start.ts";
-import { SickDiskWatch } from "../../src/cluster/node/sick-disk.ts";
+import { SickDiskWatch } from "../../src/cluster/leadership/sick-disk.ts";
+import { isDamage } from "../../src/cluster/start/damaged-start.ts";
 import { FORMAT_MAX } from "../../src/wal/frame.ts";
 import { TraceLogger } from "../sim/cluster/trace-logger.ts";
 import { LargeCluster, type Machine } from "../sim/scale/large-cluster.ts";

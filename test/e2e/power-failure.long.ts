@@ -5,7 +5,7 @@
 import { expect, setDefaultTimeout, test } from "bun:test";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { encodeMemberState, parseMemberState } from "../../src/cluster/node/member-file.ts";
+import { encodeMemberState, parseMemberState } from "../../src/cluster/start/member-file.ts";
 import { type ClusterProcess, DkvCluster, until } from "../support/dkv-cluster.ts";
 import { whyNoZookeeper } from "../support/zookeeper.ts";
 

@@ -1,6 +1,6 @@
 /** The words and the limits of the rules, for made-up figures. The files *.long.ts make the real causes. */
 import { describe, expect, test } from "bun:test";
-import type { DomainKind, SetRisk } from "../../src/base/slots/failure-domains.ts";
+import type { DomainKind, SetRisk } from "../../src/base/placement/failure-domains.ts";
 import type { Overview, OverviewNode } from "../../src/console/api/overview-answer.ts";
 import { findingsOf } from "../../src/health/findings.ts";
 import type { BackupFigures, NodeFigures } from "../../src/health/node-figures.ts";

@@ -4,7 +4,7 @@
  */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { existsSync, writeFileSync } from "node:fs";
-import type { LayoutReport } from "../../src/base/slots/layout-report.ts";
+import type { LayoutReport } from "../../src/base/reports/layout-report.ts";
 import { type ClusterProcess, DkvCluster, until } from "../support/dkv-cluster.ts";
 import { DKV } from "../support/dkv-program.ts";
 import { runTool } from "../support/tool.ts";

@@ -12,7 +12,7 @@ import type { FileSystem } from "../../base/disk/file-system.ts";
 import { makeScratchDirectory, removeTree } from "../../base/disk/scratch-files.ts";
 import { DiskError, StartupError } from "../../base/errors.ts";
 import { SEARCH_FORMAT } from "../../base/record/formats.ts";
-import { MemberFile } from "../../cluster/node/member-file.ts";
+import { MemberFile } from "../../cluster/start/member-file.ts";
 import { checkIndexes } from "../../search/index/check-indexes.ts";
 import { openIndexes } from "../../search/index/indexes.ts";
 import { type CheckReport, checkDirectory } from "../../store/check/check-directory.ts";

@@ -19,12 +19,12 @@ import {
 import { CLUSTER_PATH } from "../../cluster/coordination/paths.ts";
 import { CurrentTopology } from "../../cluster/current-topology.ts";
 import { TopologyReader } from "../../cluster/formation/topology-reader.ts";
-import { refuseDenied } from "../../cluster/node/join-cluster.ts";
 import { ModeFollower } from "../../cluster/node/mode-follower.ts";
 import {
   GENERATION_VERSIONS,
   GuardedCoordinator,
 } from "../../cluster/orphan/guarded-coordinator.ts";
+import { refuseDenied } from "../../cluster/start/join-cluster.ts";
 import { Topology } from "../../cluster/topology.ts";
 import type { PeerEndpoint } from "../../cluster/transport/transport.ts";
 import type { Config } from "../../config/config.ts";

@@ -14,8 +14,8 @@ import { CorruptionError } from "../../base/errors.ts";
 import { UNLOGGED } from "../../base/logger.ts";
 import { makeDirectoryFor, ownerOf } from "../../base/process/other-user.ts";
 import { readRestoredSetNote } from "../../cluster/formation/restored-set.ts";
-import { MEMBER_BYTES_MAX, parseMemberState } from "../../cluster/node/member-file.ts";
 import { readKept } from "../../cluster/orphan/kept-documents.ts";
+import { MEMBER_BYTES_MAX, parseMemberState } from "../../cluster/start/member-file.ts";
 import {
   LOG_FOLDER,
   MEMBER_FILE,

@@ -4,7 +4,7 @@ import { readTextFile } from "../../base/disk/text-file.ts";
 import { StartupError } from "../../base/errors.ts";
 import { UNLOGGED } from "../../base/logger.ts";
 import { SystemHost } from "../../base/process/host.ts";
-import { segmentBytesMaxOf } from "../../cluster/node/join-cluster.ts";
+import { segmentBytesMaxOf } from "../../cluster/start/join-cluster.ts";
 import { lookUp } from "../../config/catalogue.ts";
 import { Config } from "../../config/config.ts";
 import type { DirectiveName } from "../../config/directives.ts";

@@ -18,18 +18,18 @@ import { EnsembleWatch, type WatchedEnsemble } from "../../cluster/coordination/
 import { SecretKeeper } from "../../cluster/coordination/secret-keeper.ts";
 import type { CurrentTopology } from "../../cluster/current-topology.ts";
 import type { SetShape } from "../../cluster/formation/placement.ts";
+import { SickDiskWatch } from "../../cluster/leadership/sick-disk.ts";
+import { StepDownPolicy } from "../../cluster/leadership/step-down-policy.ts";
 import { CommitTrial } from "../../cluster/links/commit-trial.ts";
-import { GivingWay } from "../../cluster/links/giving-way.ts";
 import { ClusterNode } from "../../cluster/node/cluster-node.ts";
-import { isDamage } from "../../cluster/node/damaged-start.ts";
 import { logOutages, outageCauses } from "../../cluster/node/outage.ts";
 import { CHANGE_LOOK_MS, PrimaryChanges } from "../../cluster/node/primary-changes.ts";
 import { ReplicationView } from "../../cluster/node/replication-view.ts";
-import { SickDiskWatch } from "../../cluster/node/sick-disk.ts";
 import { TransportPeers } from "../../cluster/node/transport-peers.ts";
-import { usageOf } from "../../cluster/node/unused-directory.ts";
 import { readKept } from "../../cluster/orphan/kept-documents.ts";
 import type { ReplicationOptions } from "../../cluster/replication/options.ts";
+import { isDamage } from "../../cluster/start/damaged-start.ts";
+import { usageOf } from "../../cluster/start/unused-directory.ts";
 import type { TopologySet } from "../../cluster/topology.ts";
 import { nodesOf } from "../../cluster/topology.ts";
 import { SocketTransport } from "../../cluster/transport/socket-transport.ts";
@@ -124,7 +124,7 @@ export class ClusterServer implements RunningNode {
   #changeLooks: Timer | undefined = undefined;
   #fullDisk!: FullDiskHandover;
   #sickDisk!: SickDiskWatch;
-  #givingWay!: GivingWay;
+  #stepDownPolicy!: StepDownPolicy;
   #commitTrial!: CommitTrial;
   /** Undefined without a sentinel-port. */
   #sentinel: NodeSentinel | undefined = undefined;
@@ -195,7 +195,7 @@ export class ClusterServer implements RunningNode {
     this.#sickDisk.stop();
     this.#ensemble?.stop();
     this.#secretKeeper?.stop();
-    this.#givingWay.stop();
+    this.#stepDownPolicy.stop();
     this.#commitTrial.stop();
     this.#node.candidacy.withdraw();
     this.#node.spreader.stop();
@@ -406,8 +406,8 @@ export class ClusterServer implements RunningNode {
   #watchLinks({ lossMs }: ReplicationOptions): void {
     const { clock, random } = this.#parts;
     const parts = { node: this.#node, clock, random, logger: this.#log };
-    this.#givingWay = new GivingWay({ ...parts, port: this.#peers.trials, lossMs });
-    const { links } = this.#givingWay;
+    this.#stepDownPolicy = new StepDownPolicy({ ...parts, port: this.#peers.trials, lossMs });
+    const { links } = this.#stepDownPolicy;
     this.#commitTrial = new CommitTrial({ ...parts, links });
     // A lost packet silences its connection, such as one with a forwarded write.
     this.#transport.onSilent = (nodeId) => {
@@ -469,7 +469,7 @@ export class ClusterServer implements RunningNode {
     });
     watchBackup(this.#archiver, this.#server.context);
     const { trials } = this.#server.context;
-    trials.add("links", () => this.#givingWay.links.tryAll());
+    trials.add("links", () => this.#stepDownPolicy.links.tryAll());
     trials.add("commit", () => this.#commitTrial.run());
     const ensemble = this.#ensemble;
     if (ensemble !== undefined)
@@ -644,7 +644,7 @@ export class ClusterServer implements RunningNode {
       document: () => node.document,
       checkpoints: () => node.checkpoints,
       isSpare: () => node.isSpare,
-      links: () => this.#givingWay.status,
+      links: () => this.#stepDownPolicy.status,
       commitTrial: () => this.#commitTrial.status,
       findings: () => node.findings,
       changingSets: () => this.#changes.look(),

@@ -6,8 +6,8 @@ import {
   type ZookeeperAddress,
 } from "../../cluster/coordination/zookeeper-address.ts";
 import type { SetShape } from "../../cluster/formation/placement.ts";
+import type { WriterPreference } from "../../cluster/leadership/candidacy.ts";
 import { FRAME_BYTES_MAX } from "../../cluster/member/frame-shipper.ts";
-import type { WriterPreference } from "../../cluster/node/candidacy.ts";
 import type { KeptContent } from "../../cluster/orphan/kept-documents.ts";
 import {
   DEFAULT_REPLICATION_OPTIONS,

@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { DirectoryLock } from "../../base/disk/directory-lock.ts";
 import type { DiskFileSystem } from "../../base/disk/file-system.ts";
 import { StartupError } from "../../base/errors.ts";
-import { finishLeaving } from "../../cluster/node/leave-set.ts";
+import { finishLeaving } from "../../cluster/operator/leave-set.ts";
 import type { Config } from "../../config/config.ts";
 import {
   IDENTITY_FILE,

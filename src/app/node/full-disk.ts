@@ -7,7 +7,7 @@
 
 import type { Clock, Timer } from "../../base/clock.ts";
 import type { Logger } from "../../base/logger.ts";
-import { comparePriorities } from "../../base/slots/replica-priority.ts";
+import { comparePriorities } from "../../base/placement/replica-priority.ts";
 import type { ClusterNode } from "../../cluster/node/cluster-node.ts";
 import type { TopologyNode } from "../../cluster/topology.ts";
 import { askNode, type Forwarder } from "../../routing/forward-unit.ts";

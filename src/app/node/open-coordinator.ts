@@ -13,8 +13,8 @@ import {
   TlsError,
   trustedFor,
 } from "../../base/net/tls-files.ts";
+import type { ZookeeperTlsFile } from "../../base/reports/ensemble-report.ts";
 import { acceptedSecrets } from "../../base/secrets.ts";
-import type { ZookeeperTlsFile } from "../../base/slots/ensemble-report.ts";
 import { loginsOf } from "../../cluster/coordination/zookeeper-access.ts";
 import { doubtAbout, parseZookeeperAddress } from "../../cluster/coordination/zookeeper-address.ts";
 import {

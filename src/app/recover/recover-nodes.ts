@@ -28,7 +28,7 @@ import {
   formatAddress,
   type ServerAddress,
 } from "../../tools/client/resp-client.ts";
-import { ClusterCamera } from "../../tools/cluster/cluster-picture.ts";
+import { ClusterPoller } from "../../tools/cluster/cluster-poller.ts";
 import { CLUSTER_HINT, EXIT_FAILED, ToolError } from "../../tools/tool-error.ts";
 
 /** A node reads the end of its log for a report, and syncs it for a fence. */
@@ -61,11 +61,11 @@ export class OlderNodeError extends ToolError {}
 
 export class RecoveryLinks {
   readonly #options: ClientOptions;
-  readonly #connections: ClusterCamera;
+  readonly #connections: ClusterPoller;
 
   constructor(options: ClientOptions) {
     this.#options = options;
-    this.#connections = new ClusterCamera([], options);
+    this.#connections = new ClusterPoller([], options);
   }
 
   close(): void {

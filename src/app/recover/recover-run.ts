@@ -24,10 +24,10 @@ import { formatAddress, type ServerAddress } from "../../tools/client/resp-clien
 import { idsLike, writerOf } from "../../tools/cluster/cluster-names.ts";
 import {
   allNodes,
-  ClusterCamera,
   type ClusterPicture,
+  ClusterPoller,
   servesAsWriter,
-} from "../../tools/cluster/cluster-picture.ts";
+} from "../../tools/cluster/cluster-poller.ts";
 import { headline } from "../../tools/cluster/cluster-report.ts";
 import type { RecoverFlags } from "../../tools/cluster/recover-command.ts";
 import type { ToolEnvironment } from "../../tools/environment.ts";
@@ -322,11 +322,11 @@ class RecoveryRun {
   async #untilServing(): Promise<Outcome> {
     const environment = this.#environment;
     const addresses = this.#survey.found.map(({ address }) => address);
-    const camera = new ClusterCamera(addresses, clientOptions(this.#flags, environment));
+    const poller = new ClusterPoller(addresses, clientOptions(this.#flags, environment));
     const isLate = this.#deadline();
     try {
       for (; !isLate(); await sleep(environment.clock, POLL_MS)) {
-        const picture = await camera.take().catch(unlessToolError);
+        const picture = await poller.take().catch(unlessToolError);
         if (picture === undefined) continue;
         if (!isSettled(picture)) {
           const led = picture.sets.filter((set) => servesAsWriter(writerOf(set)?.info));
@@ -337,7 +337,7 @@ class RecoveryRun {
         return "serving";
       }
     } finally {
-      camera.close();
+      poller.close();
     }
     environment.stderr.write(
       `dkv: ZooKeeper has the documents, but the cluster does not serve after ${this.#flags.timeout} s\nLook at \`${environment.command} cluster status\` and the nodes' logs. If the documents are an older copy, stop ZooKeeper, empty its directories, and run this again.\n`,

@@ -18,7 +18,7 @@ import type { Clock, Timer } from "../../base/clock.ts";
 import type { FileSystem } from "../../base/disk/file-system.ts";
 import { CorruptionError, DiskFullError } from "../../base/errors.ts";
 import type { Logger } from "../../base/logger.ts";
-import type { CopyRefusal } from "../../base/slots/healing-report.ts";
+import type { CopyRefusal } from "../../base/reports/healing-report.ts";
 import {
   CHECKPOINT_LOG,
   CHECKPOINT_MANIFEST,

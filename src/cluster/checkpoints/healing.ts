@@ -10,7 +10,7 @@
  * If many copies in a row heal nothing, the writes are not the cause. Copies then continue for a while without slowing them.
  */
 import type { Clock, Timer } from "../../base/clock.ts";
-import type { HealingReport } from "../../base/slots/healing-report.ts";
+import type { HealingReport } from "../../base/reports/healing-report.ts";
 import type { SetState } from "../replication/event.ts";
 import type { MemberStatus, PeerStatus } from "../replication/member-status.ts";
 import type { ReplicationOptions } from "../replication/options.ts";

@@ -15,7 +15,7 @@ import {
   takesSessions,
   type ZookeeperServerReport,
   type ZookeeperTlsFile,
-} from "../../base/slots/ensemble-report.ts";
+} from "../../base/reports/ensemble-report.ts";
 import type { EnsembleStatus } from "../replication-status.ts";
 import { portsToTry, QuorumPortTrial, readVoters } from "./quorum-ports.ts";
 import type { ZookeeperServer } from "./zookeeper-address.ts";

@@ -1,6 +1,6 @@
 /**
  * /given-up/<set id>: the epoch, in decimal digits, in which an operator has last given up writes of the set. A node whose log
- * ends in that epoch or before may drop committed frames that the set lacks (node/forked-log.ts). Versions up to 0.11.0
+ * ends in that epoch or before may drop committed frames that the set lacks (start/forked-log.ts). Versions up to 0.11.0
  * neither write nor read it, so after their takeover such a node keeps its data.
  */
 import type { Coordinator, Operation } from "./coordinator.ts";

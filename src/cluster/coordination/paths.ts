@@ -10,7 +10,7 @@
  *     /presence/<node id>.rival     a second process of the node waits, with this log (node/rivalry.ts); ephemeral as well
  *     /presence/<node id>.plain     empty: the node acts in the plain mode; ephemeral as well
  *     /presence/<node id>.priority.<number>   empty: its replica-priority, unless that is the default (priorities.ts); ephemeral as well
- *     /presence/<node id>.relieved  empty: it has lately handed over for a reason (spreading/relief-mark.ts); ephemeral as well
+ *     /presence/<node id>.relieved  empty: it has lately handed over for a reason (leadership/spread-cooldown.ts); ephemeral as well
  *     /sets/<set id>        replica-set document: who holds the data, who writes; gone when it is retired
  *     /given-up/<set id>    the epoch in which an operator has last given up writes of the set (given-up.ts)
  *     /moves/<move id>      slot-move document: one running move
@@ -42,7 +42,7 @@ export const RECOVERY_PATH = "/recovery";
 export const ORPHANS_PATH = "/orphans";
 export const SENTINEL_SUFFIX = ".sentinel";
 const PLAIN_MARK = ".plain";
-const RELIEF_MARK = ".relieved";
+const COOLDOWN_SUFFIX = ".relieved";
 
 /** The folders that the first node makes (ensurePath). */
 export const FOLDER_PATHS: readonly string[] = [NODES_PATH, PRESENCE_PATH, SETS_PATH, MOVES_PATH];
@@ -99,14 +99,14 @@ export function hasPlainMark(names: readonly string[]): boolean {
   return names.some((name) => name.endsWith(PLAIN_MARK));
 }
 
-export function reliefMarkPath(nodeId: string): string {
-  return `${presencePath(nodeId)}${RELIEF_MARK}`;
+export function spreadCooldownPath(nodeId: string): string {
+  return `${presencePath(nodeId)}${COOLDOWN_SUFFIX}`;
 }
 
 /** Returns the ids of the nodes with that mark. `names`: the children of PRESENCE_PATH. */
 export function relievedNodesOf(names: readonly string[]): Set<string> {
-  const marks = names.filter((name) => name.endsWith(RELIEF_MARK));
-  return new Set(marks.map((name) => name.slice(0, -RELIEF_MARK.length)));
+  const marks = names.filter((name) => name.endsWith(COOLDOWN_SUFFIX));
+  return new Set(marks.map((name) => name.slice(0, -COOLDOWN_SUFFIX.length)));
 }
 
 export function setPath(setId: string): string {

@@ -7,7 +7,7 @@
  * A node that names neither has no such document. Its machine is the boot id in its own, which containers share with their host.
  */
 import * as querystring from "node:querystring";
-import type { NodePlace } from "../../base/slots/failure-domains.ts";
+import type { NodePlace } from "../../base/placement/failure-domains.ts";
 import type { Operation } from "./coordinator.ts";
 import type { NodeDocument } from "./documents.ts";
 import { NODES_PATH } from "./paths.ts";

@@ -6,7 +6,7 @@
  * Every node lists that folder anyway, so a priority costs no read and no watch. Older nodes pass the name over, since it is no id.
  * A node with the default priority has no such document.
  */
-import { DEFAULT_PRIORITY } from "../../base/slots/replica-priority.ts";
+import { DEFAULT_PRIORITY } from "../../base/placement/replica-priority.ts";
 import type { Operation } from "./coordinator.ts";
 import { PRESENCE_PATH } from "./paths.ts";
 

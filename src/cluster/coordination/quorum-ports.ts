@@ -14,7 +14,7 @@
  */
 import { connect } from "node:net";
 import { type Clock, sleep } from "../../base/clock.ts";
-import { isInQuorum, type QuorumPort } from "../../base/slots/ensemble-report.ts";
+import { isInQuorum, type QuorumPort } from "../../base/reports/ensemble-report.ts";
 
 /** Long enough for the kernel to repeat a lost packet. */
 const TRY_MS_MAX = 1800;

@@ -27,7 +27,7 @@ import { AssertionError } from "../../base/assert.ts";
 import type { Clock, Timer } from "../../base/clock.ts";
 import type { Logger } from "../../base/logger.ts";
 import { DNS_ADVICE, hostNames, LookupError } from "../../base/net/host-names.ts";
-import type { ZookeeperTlsFile } from "../../base/slots/ensemble-report.ts";
+import type { ZookeeperTlsFile } from "../../base/reports/ensemble-report.ts";
 import type { ZookeeperServer } from "./zookeeper-address.ts";
 
 /** Returns the authorities, and the certificate with its key if there is one. Called for each connection. */

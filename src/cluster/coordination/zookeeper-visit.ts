@@ -21,7 +21,7 @@ import {
 import type { Clock } from "../../base/clock.ts";
 import { type CertificateLife, firstDue, lifeOf } from "../../base/net/certificate-life.ts";
 import { isName } from "../../base/net/host-names.ts";
-import type { ZookeeperServerState } from "../../base/slots/ensemble-report.ts";
+import type { ZookeeperServerState } from "../../base/reports/ensemble-report.ts";
 import type { ZookeeperServer } from "./zookeeper-address.ts";
 
 export const VISIT_MS_MAX = 4000;

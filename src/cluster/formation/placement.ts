@@ -1,7 +1,7 @@
 /**
  * Decides which nodes form a replica set, and which spare joins which set. formation.ts writes the decisions.
  *
- * Forming spreads copies over zones, and then over machines (base/slots/failure-domains.ts):
+ * Forming spreads copies over zones, and then over machines (base/placement/failure-domains.ts):
  *
  *     1. choose   S × N of the nodes, each from the zone and machine that are least used so far
  *     2. deal     them to the sets like cards, in the order of zone and machine. So no set has more of a domain than it must
@@ -13,7 +13,6 @@
  * put into no further set while the sets with slots read more.
  */
 
-import { FORMATS } from "../../base/record/formats.ts";
 import {
   addedCrowding,
   DOMAIN_KINDS,
@@ -21,8 +20,9 @@ import {
   domainOf,
   domainsOf,
   type NodePlace,
-} from "../../base/slots/failure-domains.ts";
-import { comparePriorities, DEFAULT_PRIORITY } from "../../base/slots/replica-priority.ts";
+} from "../../base/placement/failure-domains.ts";
+import { comparePriorities, DEFAULT_PRIORITY } from "../../base/placement/replica-priority.ts";
+import { FORMATS } from "../../base/record/formats.ts";
 import { SLOT_COUNT } from "../../base/slots/slot.ts";
 import type { SlotRange } from "../../base/slots/slot-ranges.ts";
 import type {

@@ -13,8 +13,8 @@
  */
 import type { Clock } from "../../base/clock.ts";
 import type { Logger } from "../../base/logger.ts";
+import type { NodePlace } from "../../base/placement/failure-domains.ts";
 import { formatOfVersion } from "../../base/record/formats.ts";
-import type { NodePlace } from "../../base/slots/failure-domains.ts";
 import type { Coordinator } from "../coordination/coordinator.ts";
 import { DocumentFolder, type FoundDocument } from "../coordination/document-folder.ts";
 import {

@@ -12,7 +12,7 @@
  * A lost message blocks its connection until the transport ends that for silence. So the writer sends its trials on the connections
  * that its replicas have dialled, and small frames continue to pass on its own.
  *
- * A report also has its sender's outcomes and fitness. From these a node learns whether others can do better (giving-way.ts).
+ * A report also has its sender's outcomes and fitness. From these a node learns whether others can do better (step-down-policy.ts).
  */
 
 import type { Clock } from "../../base/clock.ts";

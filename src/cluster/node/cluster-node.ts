@@ -15,8 +15,8 @@
 import type { Clock } from "../../base/clock.ts";
 import type { FileSystem } from "../../base/disk/file-system.ts";
 import type { Logger } from "../../base/logger.ts";
-import type { NodePlace } from "../../base/slots/failure-domains.ts";
-import { LAST_RESORT } from "../../base/slots/replica-priority.ts";
+import type { NodePlace } from "../../base/placement/failure-domains.ts";
+import { LAST_RESORT } from "../../base/placement/replica-priority.ts";
 import { SetAside } from "../../store/directory/set-aside.ts";
 import type { Stamps } from "../../store/directory/stamps.ts";
 import type { Store } from "../../store/store.ts";
@@ -33,12 +33,18 @@ import { type SetShape, setOf } from "../formation/placement.ts";
 import { Predecessors } from "../formation/predecessors.ts";
 import { fateOfSet } from "../formation/retired-set.ts";
 import { TopologyReader } from "../formation/topology-reader.ts";
+import { Candidacy, type WriterPreference } from "../leadership/candidacy.ts";
+import { Spreader, type SpreadSettings } from "../leadership/spreader.ts";
+import { WriterTerm } from "../leadership/writer-term.ts";
 import { type ArchiveLinks, ArchiveNotices, type SetArchive } from "../member/archive-notices.ts";
 import type { Peers } from "../member/frame-shipper.ts";
 import { unitBytesMaxOf } from "../member/frame-shipper.ts";
 import { ReadIndexPort } from "../member/read-index-port.ts";
 import { OUTDATED, SetMember, type SetMemberEvents } from "../member/set-member.ts";
 import { StoreLog, type StoreLogOptions } from "../member/store-log.ts";
+import { ModeChange } from "../operator/mode-change.ts";
+import { OperatorCommands } from "../operator/operator-commands.ts";
+import { goOnAlone } from "../operator/take-over.ts";
 import { Orphan, type OrphanOptions } from "../orphan/orphan.ts";
 import { EpochTable } from "../replication/epoch-table.ts";
 import type { ReplicationOptions } from "../replication/options.ts";
@@ -46,23 +52,22 @@ import { isListed } from "../replication/quorum.ts";
 import type { CheckpointStatus, DataFindings } from "../replication-status.ts";
 import { MoveRequests } from "../resharding/move-requests.ts";
 import type { MoveLinks, MovePace, SlotMover } from "../resharding/slot-mover.ts";
-import { Spreader, type SpreadSettings } from "../spreading/spreader.ts";
+import { openOrSetAside } from "../start/damaged-start.ts";
+import { ForkedLog } from "../start/forked-log.ts";
+import {
+  type JoinedCluster,
+  joinCluster,
+  markAsCopy,
+  segmentBytesMaxOf,
+} from "../start/join-cluster.ts";
+import { requireOwnStore } from "../start/own-store.ts";
+import type { ConfiguredUsers } from "../start/unused-directory.ts";
 import { Topology } from "../topology.ts";
 import type { PeerEndpoint } from "../transport/transport.ts";
-import { Candidacy, type WriterPreference } from "./candidacy.ts";
-import { openOrSetAside } from "./damaged-start.ts";
 import { DatabaseCount, type DatabaseSetting } from "./database-count.ts";
-import { ForkedLog } from "./forked-log.ts";
-import { type JoinedCluster, joinCluster, markAsCopy, segmentBytesMaxOf } from "./join-cluster.ts";
-import { ModeChange } from "./mode-change.ts";
 import { ModeFollower } from "./mode-follower.ts";
-import { OperatorCommands } from "./operator-commands.ts";
-import { requireOwnStore } from "./own-store.ts";
 import { Registration } from "./registration.ts";
 import type { CopyStanding } from "./rivalry.ts";
-import { goOnAlone } from "./take-over.ts";
-import type { ConfiguredUsers } from "./unused-directory.ts";
-import { WriterTerm } from "./writer-term.ts";
 
 const NONCE_BYTES = 16;
 const MOVE_ID_BYTES = 20;

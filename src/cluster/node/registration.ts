@@ -24,9 +24,9 @@
  */
 import type { Clock, Timer } from "../../base/clock.ts";
 import type { Logger } from "../../base/logger.ts";
+import type { NodePlace } from "../../base/placement/failure-domains.ts";
+import { DEFAULT_PRIORITY } from "../../base/placement/replica-priority.ts";
 import { isSameBoot } from "../../base/process/host.ts";
-import type { NodePlace } from "../../base/slots/failure-domains.ts";
-import { DEFAULT_PRIORITY } from "../../base/slots/replica-priority.ts";
 import type { Coordinator, Operation, Subscription } from "../coordination/coordinator.ts";
 import {
   DocumentError,

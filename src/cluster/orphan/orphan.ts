@@ -22,7 +22,7 @@ import type { CurrentTopology } from "../current-topology.ts";
 import type { SetShape } from "../formation/placement.ts";
 import type { SetMember } from "../member/set-member.ts";
 import type { StoreLog } from "../member/store-log.ts";
-import type { JoinedCluster } from "../node/join-cluster.ts";
+import type { JoinedCluster } from "../start/join-cluster.ts";
 import { GuardedCoordinator } from "./guarded-coordinator.ts";
 import { KeptDocuments } from "./kept-documents.ts";
 import { readLogEnd } from "./log-end.ts";

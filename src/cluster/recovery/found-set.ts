@@ -184,7 +184,7 @@ function checkIncarnations(
     );
     if (members.length - changed.length >= sealQuorum(membership)) continue;
     const problem = `replica set ${shortName(id)} may lack its last answered writes: ${verdict.nameOf(...changed.map(idOf))} lost power before everything was synced`;
-    // As in a living cluster, a set's only node continues by itself (node/take-over.ts).
+    // As in a living cluster, a set's only node continues by itself (operator/take-over.ts).
     if (reports.length === 1 && members.length + membership.learners.length === 1)
       verdict.lose(problem);
     else verdict.doubt(problem, `No other node has these writes. To give them up, ${TAKEOVER}`);

@@ -24,7 +24,7 @@
  * log is committed, so it is the whole log.
  */
 
-import { bestSwap, type NodePlace } from "../../base/slots/failure-domains.ts";
+import { bestSwap, type NodePlace } from "../../base/placement/failure-domains.ts";
 import type { SetState } from "./event.ts";
 import { isSameMember, type NodeLife } from "./quorum.ts";
 

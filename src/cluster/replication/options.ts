@@ -5,8 +5,8 @@
  *   heartbeat 100 ─ suspicion 700 ─ lease 1000 ─ grant 1100          a dead writer's set is sealed after ≈ 1.1 s
  */
 import { assert } from "../../base/assert.ts";
-import type { NodePlace } from "../../base/slots/failure-domains.ts";
-import { comparePriorities } from "../../base/slots/replica-priority.ts";
+import type { NodePlace } from "../../base/placement/failure-domains.ts";
+import { comparePriorities } from "../../base/placement/replica-priority.ts";
 
 /**
  * A replica's grant outlasts the lease that the writer takes from it by this factor: enough for clocks whose rates
@@ -40,7 +40,7 @@ export interface ReplicationOptions {
   readonly learnerLagMax: number;
   /** Returns the zone and machine of a node, if they are known. Without it, no member is swapped for a learner. */
   readonly placeOf?: (nodeId: string) => NodePlace | undefined;
-  /** Returns the priority of a node (base/slots/replica-priority.ts). Without it, all nodes have the same. */
+  /** Returns the priority of a node (base/placement/replica-priority.ts). Without it, all nodes have the same. */
   readonly priorityOf?: (nodeId: string) => number;
   /** Returns true if the node has a session with the coordinator. Without it, none is known to have one. */
   readonly isPresent?: (nodeId: string) => boolean;

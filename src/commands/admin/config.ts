@@ -73,7 +73,7 @@ function set(context: CommandContext): void {
     if (server.cluster !== undefined) refuseOwnAdmission(changed);
     if (password !== undefined) passOnRequirepass(context, password, changed);
   });
-  // The other nodes take over the shared directives (routing/pubsub/shared-settings.ts).
+  // The other nodes take over the shared directives (routing/shared-state/shared-settings.ts).
   server.broker.holdReplyIfPlain(client);
   if (error === undefined) reply.ok();
   else reply.error(error);

@@ -4,8 +4,8 @@
  */
 
 import { FORMATS } from "../../base/record/formats.ts";
+import type { LayoutReport } from "../../base/reports/layout-report.ts";
 import { CLIENT_SLOT_COUNT } from "../../base/slots/client-slot.ts";
-import type { LayoutReport } from "../../base/slots/layout-report.ts";
 import { SLOT_COUNT } from "../../base/slots/slot.ts";
 import { type Audience, endpointFor, hostFor, portFor } from "../../cluster/endpoint.ts";
 import { nodesBelow } from "../../cluster/format-gate.ts";

@@ -2,8 +2,9 @@
  * FAILOVER (https://redis.io/docs/latest/commands/failover/): the writer of a plain cluster hands over to a replica. As in Redis, OK
  * means that the handover has begun.
  */
+
+import { comparePriorities, LAST_RESORT } from "../../base/placement/replica-priority.ts";
 import { CommandError } from "../../base/reply-errors.ts";
-import { comparePriorities, LAST_RESORT } from "../../base/slots/replica-priority.ts";
 import type { ReplicaStatus } from "../../cluster/replication-status.ts";
 import {
   integerArgument,

@@ -1,6 +1,6 @@
 /** The answer of the route `overview`. This file has only types, so the browser's code can import it. */
 
-import type { DomainKind } from "../../base/slots/failure-domains.ts";
+import type { DomainKind } from "../../base/placement/failure-domains.ts";
 import type { SlotRange } from "../../base/slots/slot-ranges.ts";
 import type { ObservedNode, PlacedSet } from "../../health/observation.ts";
 import type { Finding } from "../../health/rule.ts";

@@ -7,7 +7,7 @@
  * A page calls often, so that it shows a change of the topology soon. Most calls to a large cluster find nothing new, and get
  * a short answer.
  */
-import type { SetRisk } from "../../base/slots/failure-domains.ts";
+import type { SetRisk } from "../../base/placement/failure-domains.ts";
 import { nodesOf, type Topology } from "../../cluster/topology.ts";
 import { summaryFields } from "../../commands/admin/info/summary.ts";
 import { sectionText } from "../../commands/admin/info/text.ts";

@@ -1,5 +1,5 @@
 /** Rules for a cluster as a whole: its metadata, its slots, its machines and its versions. */
-import { domainsOf } from "../../base/slots/failure-domains.ts";
+import { domainsOf } from "../../base/placement/failure-domains.ts";
 import { SLOT_COUNT } from "../../base/slots/slot.ts";
 import { slotCount } from "../../base/slots/slot-ranges.ts";
 import { counted, listText } from "../../base/text/figures.ts";

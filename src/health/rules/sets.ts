@@ -1,6 +1,6 @@
 /** Rules for replica sets: whether they serve, and whether they would after another failure. */
-import { canLoseNode, domainsOf, riskText } from "../../base/slots/failure-domains.ts";
-import { healingText } from "../../base/slots/healing-report.ts";
+import { canLoseNode, domainsOf, riskText } from "../../base/placement/failure-domains.ts";
+import { healingText } from "../../base/reports/healing-report.ts";
 import { isServing, type Observation, type ObservedSet } from "../observation.ts";
 import { type HealthRule, type SubjectRule, setRule } from "../rule.ts";
 

@@ -10,7 +10,7 @@ import {
   isSplit,
   serverName,
   takesSessions,
-} from "../../base/slots/ensemble-report.ts";
+} from "../../base/reports/ensemble-report.ts";
 import { counted, listText } from "../../base/text/figures.ts";
 import { addressOf } from "../../base/text/typed-words.ts";
 import {

@@ -1,9 +1,9 @@
 /** The series with labels that Redis does not have: replication, levels of tables, parts of memory, certificates. */
 
 import type { TlsCredentials } from "../../base/net/tls-credentials.ts";
-import { type EnsembleReport, serverName } from "../../base/slots/ensemble-report.ts";
-import { countAtRisk, DOMAIN_KINDS } from "../../base/slots/failure-domains.ts";
-import type { HealingReport } from "../../base/slots/healing-report.ts";
+import { countAtRisk, DOMAIN_KINDS } from "../../base/placement/failure-domains.ts";
+import { type EnsembleReport, serverName } from "../../base/reports/ensemble-report.ts";
+import type { HealingReport } from "../../base/reports/healing-report.ts";
 import type { TransferStatus } from "../../cluster/replication-status.ts";
 import { DKV_VERSION } from "../../commands/shared/version.ts";
 import {

@@ -10,8 +10,8 @@ import type { FileSystem } from "../../base/disk/file-system.ts";
 import { measureFolder } from "../../base/disk/whole-files.ts";
 import { UNLOGGED } from "../../base/logger.ts";
 import { counted } from "../../base/text/figures.ts";
-import { MemberFile, type MemberState } from "../../cluster/node/member-file.ts";
 import { readKept } from "../../cluster/orphan/kept-documents.ts";
+import { MemberFile, type MemberState } from "../../cluster/start/member-file.ts";
 import { openIndexes } from "../../search/index/indexes.ts";
 import { readIdentity, slotHashOf } from "../../store/directory/identity.ts";
 import {

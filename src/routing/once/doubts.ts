@@ -14,8 +14,13 @@ import { DOUBT_MS_MAX } from "../../execution/node-authority.ts";
 import { askNode, type ForwardOutcome, type ForwardUnit } from "../forward-unit.ts";
 import { LaneUnit } from "../lane.ts";
 import { isSameOwner } from "../lost-owners.ts";
-import { type FloorParts, Floors, type ReceiptTerms, takesQuestions } from "./floors.ts";
 import { decodeAnswer, encodeQuestion, QUESTION_NUMBERS_MAX } from "./outcome-messages.ts";
+import {
+  type FloorParts,
+  type ReceiptTerms,
+  ReceiptWatermarks,
+  takesQuestions,
+} from "./receipt-watermarks.ts";
 
 const RETRY_MS = 100;
 /** A deposed writer that runs has refused its units by then. A silent one would keep them until its link ends, after 5 s. */
@@ -45,7 +50,7 @@ interface Inquiry {
 
 export class Doubts {
   readonly #parts: FloorParts;
-  readonly #floors: Floors;
+  readonly #floors: ReceiptWatermarks;
   readonly #inquiries = new Map<string, Inquiry>();
   readonly #unsubscribe: () => void;
   #timer: Timer | undefined = undefined;
@@ -56,7 +61,7 @@ export class Doubts {
   constructor(parts: FloorParts) {
     const { topology } = parts;
     this.#parts = parts;
-    this.#floors = new Floors(parts);
+    this.#floors = new ReceiptWatermarks(parts);
     let last = topology.value;
     this.#unsubscribe = topology.onChange(() => {
       this.#recallFromDeposed(last);

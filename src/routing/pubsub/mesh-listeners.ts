@@ -11,9 +11,9 @@ import {
   Topics,
 } from "../../execution/pubsub/topics.ts";
 import type { Tracking } from "../../execution/pubsub/tracking.ts";
+import type { SharedState } from "../shared-state/shared-state.ts";
 import { bodyOf, type MeshEntry } from "./mesh-codec.ts";
 import type { MeshSender } from "./mesh-sender.ts";
-import type { SharedState } from "./shared-state.ts";
 
 export interface MeshUsers {
   readonly broker: Broker;

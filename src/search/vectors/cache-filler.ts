@@ -89,7 +89,7 @@ export class CacheFiller {
   #fillSketches(): boolean {
     const { parts, vectors, sketches, lists } = this.#field;
     const { extent, slotCount } = vectors;
-    // Lists read few vectors. Sketches for a small part of them would not be worth their memory.
+    // Lists read few vectors. Rounded vectors for a small part of them would not be worth their memory.
     if (lists !== undefined && extent * sketches.rowBytes > this.#host.memory.capacityBytes)
       return false;
     for (; this.#nextDocument < extent; this.#nextDocument++) {

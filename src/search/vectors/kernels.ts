@@ -36,7 +36,7 @@ export const Area = {
   PAGE: reserve(POINT_BYTES_MAX),
   /** The Results of a page, which has at most 12 blocks. */
   BOUNDS: reserve(KIB),
-  // sketches.ts
+  // int8-vectors.ts
   FLOATS: reserve(VECTOR_BYTES_MAX / 2),
   LEVELS: reserve(VECTOR_BYTES_MAX / 4),
   DOTS: reserve(4 * BATCH_ROWS_MAX),

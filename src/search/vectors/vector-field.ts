@@ -10,10 +10,10 @@ import { CacheFiller } from "./cache-filler.ts";
 import { checkVectors } from "./check-vectors.ts";
 import { Distances } from "./distances.ts";
 import { FieldParts, linked, type VectorParts } from "./field-parts.ts";
+import { Int8Vectors } from "./int8-vectors.ts";
 import { POINT_BYTES_MAX, VECTOR_BYTES_MAX } from "./kernels.ts";
 import { ListSweep } from "./list-sweep.ts";
 import { pointBytesOf, pointOf } from "./points.ts";
-import { Sketches } from "./sketches.ts";
 import { Slabs } from "./slabs.ts";
 import { StoredVectors } from "./stored-vectors.ts";
 import { VectorLists } from "./vector-lists.ts";
@@ -44,7 +44,7 @@ export class VectorField {
     const vectors = new StoredVectors(parts, vectorBytesOf(spec), isScanned);
     const sketchSlabs = new Slabs(host);
     const listSlabs = new Slabs(host, sketchSlabs);
-    const sketches = new Sketches(spec, sketchSlabs);
+    const sketches = new Int8Vectors(spec, sketchSlabs);
     const lists = isScanned
       ? undefined
       : new VectorLists(parts, pointBytes, listLengthMax, listSlabs);

@@ -16,11 +16,11 @@ import { BOUND_DEVIATIONS, Estimator, type LoadedCodes } from "./codes.ts";
 import { Distances } from "./distances.ts";
 import type { FieldParts } from "./field-parts.ts";
 import { IdHeap } from "./id-heap.ts";
+import { Int8Bounds, type Int8Vectors } from "./int8-vectors.ts";
 import { BATCH_ROWS_MAX } from "./kernels.ts";
 import type { ListCache } from "./list-cache.ts";
 import { NearestLists } from "./nearest-lists.ts";
 import { pointOf } from "./points.ts";
-import { SketchBounds, type Sketches } from "./sketches.ts";
 import type { StoredVectors } from "./stored-vectors.ts";
 import type { VectorLists } from "./vector-lists.ts";
 import type { VectorSpec } from "./vector-spec.ts";
@@ -46,7 +46,7 @@ export interface FieldData {
   readonly spec: VectorSpec;
   readonly parts: FieldParts;
   readonly vectors: StoredVectors;
-  readonly sketches: Sketches;
+  readonly sketches: Int8Vectors;
   /** Undefined if the field is always scanned. */
   readonly lists: VectorLists | undefined;
 }
@@ -109,7 +109,7 @@ export class VectorSearch {
   readonly #field: FieldData;
   readonly #query: VectorQuery;
   readonly #distances: Distances;
-  readonly #bounds: SketchBounds;
+  readonly #bounds: Int8Bounds;
   /** Signed, so that the compiler keeps each word an integer. */
   readonly #allowed: Int32Array;
   readonly #plan: Plan;
@@ -130,7 +130,7 @@ export class VectorSearch {
     this.#field = field;
     this.#query = { ...query, query: copyOf(query.query) };
     this.#distances = new Distances(field.spec, this.#query.query);
-    this.#bounds = new SketchBounds(field.spec, this.#query.query);
+    this.#bounds = new Int8Bounds(field.spec, this.#query.query);
     const { buffer, byteOffset, length } = query.allowed;
     this.#allowed = new Int32Array(buffer, byteOffset, length);
     this.#distanceMax = query.radius ?? Number.POSITIVE_INFINITY;

@@ -4,7 +4,7 @@
  */
 import { assert } from "../../base/assert.ts";
 import type { Clock } from "../../base/clock.ts";
-import { comparePriorities, LAST_RESORT } from "../../base/slots/replica-priority.ts";
+import { comparePriorities, LAST_RESORT } from "../../base/placement/replica-priority.ts";
 import { DEFAULT_REPLICATION_OPTIONS } from "../../cluster/replication/options.ts";
 import { askNode, type ForwardOutcome, type RoutedNode } from "../../routing/forward-unit.ts";
 import type { MonitoredReplica, MonitoredSet } from "./sentinel-view.ts";

@@ -1,5 +1,5 @@
 /**
- * The health of a node's disk. INFO and /readyz show it, and a cluster acts on it (cluster/node/sick-disk.ts). The first that holds:
+ * The health of a node's disk. INFO and /readyz show it, and a cluster acts on it (cluster/leadership/sick-disk.ts). The first that holds:
  *
  *   stalled   a read, write or sync has run for STALLED_MS, and still runs
  *   corrupt   a table is damaged, a key is lost (lsm/corruption.ts), or a replica keeps failing to read the base of a patch

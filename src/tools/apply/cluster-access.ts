@@ -6,7 +6,7 @@ import { decodeReply } from "../client/reply-value.ts";
 import { errorOf, type ServerAddress } from "../client/resp-client.ts";
 import { judge } from "../cluster/check/verdict.ts";
 import { writerOf } from "../cluster/cluster-names.ts";
-import { askedNodes, ClusterCamera, type ClusterPicture } from "../cluster/cluster-picture.ts";
+import { askedNodes, type ClusterPicture, ClusterPoller } from "../cluster/cluster-poller.ts";
 import { changeMode, requireShardable } from "../cluster/mode-command.ts";
 import { failOver, forget } from "../cluster/operator-actions.ts";
 import type { ToolEnvironment } from "../environment.ts";
@@ -94,24 +94,24 @@ async function problemOf(work: Promise<unknown>): Promise<string | undefined> {
 export class RunningCluster implements ClusterAccess {
   readonly #folder: ClusterFolder;
   readonly #environment: ToolEnvironment;
-  #opened: ClusterCamera | undefined;
+  #opened: ClusterPoller | undefined;
 
   constructor(folder: ClusterFolder, environment: ToolEnvironment) {
     this.#folder = folder;
     this.#environment = environment;
   }
 
-  get #camera(): ClusterCamera {
+  get #poller(): ClusterPoller {
     if (this.#opened !== undefined) return this.#opened;
     const flags = connectionOf(this.#folder);
-    this.#opened = new ClusterCamera(addressesOf(flags), clientOptions(flags, this.#environment));
+    this.#opened = new ClusterPoller(addressesOf(flags), clientOptions(flags, this.#environment));
     return this.#opened;
   }
 
   async look(): Promise<ClusterState> {
-    const camera = this.#camera;
+    const poller = this.#poller;
     try {
-      return stateOf(await camera.take());
+      return stateOf(await poller.take());
     } catch (error) {
       if (!(error instanceof ToolError)) throw error;
       return { isServing: false, mode: undefined, nodes: [], problem: error.message };
@@ -120,7 +120,7 @@ export class RunningCluster implements ClusterAccess {
 
   async check(without?: string): Promise<CheckObstacle[]> {
     try {
-      const { findings, objections } = await judge(this.#camera, without, this.#environment.clock);
+      const { findings, objections } = await judge(this.#poller, without, this.#environment.clock);
       const failing = findings.filter(({ failsCheck }) => failsCheck);
       return [
         ...failing.map(({ name, title, advice }) => ({ finding: name, text: title, advice })),
@@ -133,7 +133,7 @@ export class RunningCluster implements ClusterAccess {
   }
 
   async handOver(address: string): Promise<string | undefined> {
-    const { sets } = await this.#camera.take();
+    const { sets } = await this.#poller.take();
     const set = sets.find((each) => {
       const writer = writerOf(each);
       return writer !== undefined && addressOf(writer) === address;
@@ -149,13 +149,13 @@ export class RunningCluster implements ClusterAccess {
     if (successor === undefined) return undefined;
     const options = { environment: this.#environment, timeoutMs: HANDOVER_MS };
     try {
-      await failOver(this.#camera, successor.id, options);
+      await failOver(this.#poller, successor.id, options);
       return addressOf(successor);
     } catch (error) {
       if (!(error instanceof ToolError)) throw error;
       // The primary may have handed over by itself at the same moment.
       await sleep(this.#environment.clock, SPREADING_MS);
-      const later = (await this.#camera.take()).sets.find(({ id }) => id === set!.id);
+      const later = (await this.#poller.take()).sets.find(({ id }) => id === set!.id);
       const writer = later && writerOf(later);
       if (writer === undefined || addressOf(writer) === address) throw error;
       return addressOf(writer);
@@ -163,27 +163,27 @@ export class RunningCluster implements ClusterAccess {
   }
 
   async requireShardable(): Promise<void> {
-    await requireShardable(this.#camera, await this.#camera.take(), {}, this.#environment);
+    await requireShardable(this.#poller, await this.#poller.take(), {}, this.#environment);
   }
 
   async shard(): Promise<void> {
-    const picture = await this.#camera.take();
-    if (picture.mode !== "sharded") await changeMode(this.#camera, picture, "sharded");
+    const picture = await this.#poller.take();
+    if (picture.mode !== "sharded") await changeMode(this.#poller, picture, "sharded");
   }
 
   async ask(node: ServerAddress, words: readonly string[]): Promise<string> {
-    const reply = await (await this.#camera.clientOf(node)).request(words, ASK_MS);
+    const reply = await (await this.#poller.clientOf(node)).request(words, ASK_MS);
     const error = errorOf(reply);
     if (error !== undefined) throw new ToolError(`${addressOf(node)} answers: ${error}`);
     return `${decodeReply(reply)}`;
   }
 
   forget(id: string): Promise<string | undefined> {
-    return problemOf(forget(this.#camera, id));
+    return problemOf(forget(this.#poller, id));
   }
 
   async save(): Promise<string[]> {
-    const picture = this.#camera.take();
+    const picture = this.#poller.take();
     if ((await problemOf(picture)) !== undefined) return [];
     const primaries = (await picture).sets.flatMap((set) => writerOf(set) ?? []);
     const problems = await Promise.all(primaries.map((it) => problemOf(this.ask(it, ["SAVE"]))));

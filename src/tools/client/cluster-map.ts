@@ -4,7 +4,7 @@ import {
   type LayoutReport,
   layoutOfReport,
   type ReportedLayout,
-} from "../../base/slots/layout-report.ts";
+} from "../../base/reports/layout-report.ts";
 import type { SlotHash } from "../../base/slots/slot.ts";
 import type { Words } from "../../resp/request-encoder.ts";
 import { textOf } from "./reply-value.ts";

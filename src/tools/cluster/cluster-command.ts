@@ -14,7 +14,7 @@ import { addSetupCommands, type SetupEnvironment } from "../setup/setup-commands
 import { type Style, styleFor } from "../terminal/text-table.ts";
 import { EXIT_FAILED, EXIT_OK } from "../tool-error.ts";
 import { addCheckCommand } from "./check/check-command.ts";
-import { type ClusterPicture, infoDenialIn, requireInfo, withCamera } from "./cluster-picture.ts";
+import { type ClusterPicture, infoDenialIn, requireInfo, withPoller } from "./cluster-poller.ts";
 import {
   backupLine,
   gatewayLine,
@@ -141,8 +141,8 @@ function addViews(cluster: Command, environment: ToolEnvironment, keep: Keep): v
       );
     view.action(async () => {
       const flags = view.opts<ShowFlags>();
-      await withCamera(flags, environment, async (camera) => {
-        const picture = await camera.take();
+      await withPoller(flags, environment, async (poller) => {
+        const picture = await poller.take();
         if (needsInfo) requireInfo(picture);
         const { stdout, variables } = environment;
         stdout.write(
@@ -172,8 +172,8 @@ function addWatch(cluster: Command, environment: ToolEnvironment): void {
     );
   watch.action(async () => {
     const flags = watch.opts<ConnectionFlags & { interval: number; count: number }>();
-    await withCamera(flags, environment, (camera) =>
-      watchCluster(camera, environment, { intervalMs: flags.interval * 1000, count: flags.count }),
+    await withPoller(flags, environment, (poller) =>
+      watchCluster(poller, environment, { intervalMs: flags.interval * 1000, count: flags.count }),
     );
   });
 }
@@ -194,8 +194,8 @@ function addActions(cluster: Command, environment: ToolEnvironment, keep: Keep):
     .addHelpText("after", `\nExample:\n  ${command} cluster failover -p 7000 127.0.0.1:7001`);
   failover.action(async (name: string) => {
     const flags = failover.opts<ConnectionFlags & { timeout: number }>();
-    await withCamera(flags, environment, async (camera) => {
-      stdout.write(await failOver(camera, name, { environment, timeoutMs: flags.timeout * 1000 }));
+    await withPoller(flags, environment, async (poller) => {
+      stdout.write(await failOver(poller, name, { environment, timeoutMs: flags.timeout * 1000 }));
     });
     keep(EXIT_OK);
   });
@@ -211,8 +211,8 @@ function addActions(cluster: Command, environment: ToolEnvironment, keep: Keep):
     );
   stopping.action(async (name: string) => {
     const flags = stopping.opts<ConnectionFlags & { force?: boolean }>();
-    await withCamera(flags, environment, async (camera) =>
-      stdout.write(await stop(camera, name, flags.force === true)),
+    await withPoller(flags, environment, async (poller) =>
+      stdout.write(await stop(poller, name, flags.force === true)),
     );
     keep(EXIT_OK);
   });
@@ -228,8 +228,8 @@ function addActions(cluster: Command, environment: ToolEnvironment, keep: Keep):
     );
   forgetting.action(async (name: string) => {
     const flags = forgetting.opts<ConnectionFlags>();
-    await withCamera(flags, environment, async (camera) =>
-      stdout.write(await forget(camera, name)),
+    await withPoller(flags, environment, async (poller) =>
+      stdout.write(await forget(poller, name)),
     );
     keep(EXIT_OK);
   });

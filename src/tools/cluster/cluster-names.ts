@@ -11,7 +11,7 @@ import {
   type ClusterPicture,
   type NodePicture,
   type SetPicture,
-} from "./cluster-picture.ts";
+} from "./cluster-poller.ts";
 
 const ID_SHOWN = 8;
 /** Fewer digits are rather a slip than an id. */

@@ -6,8 +6,8 @@ import {
   domainName,
   domainsOf,
   risksOf,
-} from "../../base/slots/failure-domains.ts";
-import { healingText, readHealing, readRefusal } from "../../base/slots/healing-report.ts";
+} from "../../base/placement/failure-domains.ts";
+import { healingText, readHealing, readRefusal } from "../../base/reports/healing-report.ts";
 import { SLOT_COUNT } from "../../base/slots/slot.ts";
 import { slotCount } from "../../base/slots/slot-ranges.ts";
 import { bytesText, counted, countText, durationText } from "../../base/text/figures.ts";
@@ -24,7 +24,7 @@ import {
   hasAnswered,
   type NodePicture,
   type SetPicture,
-} from "./cluster-picture.ts";
+} from "./cluster-poller.ts";
 import { findingsIn, isGrave } from "./picture-findings.ts";
 import { spansJson, spansText } from "./slot-spans.ts";
 

@@ -15,7 +15,7 @@ import {
   type ClusterView,
   type NodePicture,
   requireInfo,
-} from "./cluster-picture.ts";
+} from "./cluster-poller.ts";
 import { backupLine, headline, statusTable } from "./cluster-report.ts";
 import { openMovesOf } from "./move-plan.ts";
 import { barLines, OpenMeter, SourceMeter, sumOf, trafficText } from "./move-progress.ts";
@@ -69,14 +69,14 @@ class MovesView {
   readonly #sources = new SourceMeter();
 
   async look(
-    camera: ClusterView,
+    poller: ClusterView,
     picture: ClusterPicture,
     nowMs: number,
   ): Promise<{ readonly text: string; readonly bars: readonly string[] }> {
     const sources = this.#sources.look(picture, nowMs);
     const sum = sumOf(sources.values());
     // Every move is a document to be read: only when there are some.
-    const moves = sum.open === 0 ? [] : openMovesOf(await camera.ask(["CLUSTER", "MOVES"]));
+    const moves = sum.open === 0 ? [] : openMovesOf(await poller.ask(["CLUSTER", "MOVES"]));
     const pairs = this.#open.look(moves);
     const left = pairs.reduce((count, { done, total }) => count + total - done, 0);
     if (left === 0) return { text: "", bars: [] };
@@ -88,7 +88,7 @@ class MovesView {
 
 /** Ends at Ctrl-C or after so many pictures. */
 export async function watchCluster(
-  camera: ClusterView,
+  poller: ClusterView,
   environment: ToolEnvironment,
   { intervalMs, count }: WatchOptions,
 ): Promise<void> {
@@ -100,7 +100,7 @@ export async function watchCluster(
   void ended.promise.then(() => {
     isOver = true;
   });
-  const describe = describer(camera, style);
+  const describe = describer(poller, style);
   if (style.isTerminal) stdout.write(OTHER_SCREEN);
   try {
     for (let taken = 1; !isOver; taken++) {
@@ -123,17 +123,17 @@ interface Description {
 }
 
 /** Each description compares with the one before. */
-function describer(camera: ClusterView, style: Style): (nowMs: number) => Promise<Description> {
+function describer(poller: ClusterView, style: Style): (nowMs: number) => Promise<Description> {
   const throughput = new Throughput();
   const view = new MovesView();
   return async (nowMs) => {
     try {
-      const picture = await camera.take();
+      const picture = await poller.take();
       requireInfo(picture);
       const findings = findingsIn(picture);
       const head = headline(picture, style, findings);
       const load = throughput.line(allNodes(picture), nowMs);
-      const { text, bars } = await view.look(camera, picture, nowMs);
+      const { text, bars } = await view.look(poller, picture, nowMs);
       const table = statusTable(picture, style).trimEnd().split("\n");
       const notes = [
         ...tooOldLines(picture),

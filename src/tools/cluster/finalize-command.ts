@@ -11,10 +11,10 @@ import { shortId, writerOf } from "./cluster-names.ts";
 import {
   type AskedNode,
   allNodes,
-  type ClusterCamera,
   type ClusterPicture,
-  withCamera,
-} from "./cluster-picture.ts";
+  type ClusterPoller,
+  withPoller,
+} from "./cluster-poller.ts";
 import {
   formatOf,
   holdersIn,
@@ -56,8 +56,8 @@ Example:
     );
   finalizing.action(async () => {
     const flags = finalizing.opts<ConnectionFlags & { yes?: boolean }>();
-    const run = (camera: ClusterCamera) => finalize(camera, environment, flags.yes === true);
-    keep(await withCamera(flags, environment, run));
+    const run = (poller: ClusterPoller) => finalize(poller, environment, flags.yes === true);
+    keep(await withPoller(flags, environment, run));
   });
 }
 
@@ -139,19 +139,19 @@ interface Progress {
 }
 
 /** Returns undefined if no node answers. */
-function lookAgain(camera: ClusterCamera): Promise<ClusterPicture | undefined> {
-  return camera.takeAny().catch((error: unknown) => {
+function lookAgain(poller: ClusterPoller): Promise<ClusterPicture | undefined> {
+  return poller.takeAny().catch((error: unknown) => {
     if (!(error instanceof ToolError)) throw error;
     return undefined;
   });
 }
 
 /** Returns a sentence if the way back is closed, or may be. */
-async function warningOf(camera: ClusterCamera, progress: Progress): Promise<string | undefined> {
+async function warningOf(poller: ClusterPoller, progress: Progress): Promise<string | undefined> {
   let { finalized, asked } = progress;
   if (finalized === undefined && asked !== undefined) {
     const { id } = asked;
-    const picture = await lookAgain(camera);
+    const picture = await lookAgain(poller);
     finalized = picture && finalizedIn(picture);
     if (picture && holdersIn(picture).some((node) => node.id === id && formatOf(node) > 0))
       asked = undefined;
@@ -188,7 +188,7 @@ async function agree(
 
 /** Throws ToolError if one of them fails. */
 async function finalizeEach(
-  camera: ClusterCamera,
+  poller: ClusterPoller,
   primaries: readonly AskedNode[],
   environment: ToolEnvironment,
   progress: Progress,
@@ -197,7 +197,7 @@ async function finalizeEach(
   for (const primary of primaries) {
     let error: string | undefined;
     try {
-      const client = await camera.clientOf(primary);
+      const client = await poller.clientOf(primary);
       progress.asked = primary;
       error = await finalizeAt(client, environment);
     } catch (lost) {
@@ -211,12 +211,12 @@ async function finalizeEach(
 
 /** Returns the exit status. */
 async function finalize(
-  camera: ClusterCamera,
+  poller: ClusterPoller,
   environment: ToolEnvironment,
   isAgreed: boolean,
 ): Promise<number> {
   const say = (line: string) => environment.stdout.write(`${line}\n`);
-  const picture = await camera.takeAny();
+  const picture = await poller.takeAny();
   const progress: Progress = { finalized: finalizedIn(picture) };
   try {
     const primaries = primariesOf(picture);
@@ -224,15 +224,15 @@ async function finalize(
       say(UNCHANGED);
       return EXIT_NOT_DONE;
     }
-    await finalizeEach(camera, primaries, environment, progress);
+    await finalizeEach(poller, primaries, environment, progress);
   } catch (error) {
     if (!(error instanceof ToolError)) throw error;
-    const warning = await warningOf(camera, progress);
+    const warning = await warningOf(poller, progress);
     if (warning === undefined) throw error;
     const { message, hint, exitCode } = error;
     throw new ToolError(message, { hint: `${warning}\n${hint}`, exitCode, cause: error });
   }
-  const after = await lookAgain(camera);
+  const after = await lookAgain(poller);
   say((after && wayBackLines(after)[0]) ?? "The upgrade is finalized.");
   return EXIT_OK;
 }

@@ -7,8 +7,8 @@
 
 import type { Command } from "commander";
 import { sleep } from "../../base/clock.ts";
-import { domainName } from "../../base/slots/failure-domains.ts";
-import type { ReportedLayout, ReportedPlace } from "../../base/slots/layout-report.ts";
+import { domainName } from "../../base/placement/failure-domains.ts";
+import type { ReportedLayout, ReportedPlace } from "../../base/reports/layout-report.ts";
 import { bytesText } from "../../base/text/figures.ts";
 import type { Words } from "../../resp/request-encoder.ts";
 import { askLayout } from "../client/cluster-map.ts";
@@ -24,7 +24,7 @@ import { askAgreement, canAsk } from "../terminal/agreement.ts";
 import { ProgressLine } from "../terminal/progress-line.ts";
 import { EXIT_FAILED, EXIT_NOT_DONE, EXIT_OK, ToolError } from "../tool-error.ts";
 import { shortId } from "./cluster-names.ts";
-import { type ClusterCamera, withCamera } from "./cluster-picture.ts";
+import { type ClusterPoller, withPoller } from "./cluster-poller.ts";
 import { firstMendStep, type MendStep, type MendWish, planMend } from "./mend-plan.ts";
 import { adviceFor, gravestRisks } from "./risk-report.ts";
 
@@ -78,8 +78,8 @@ Examples:
     );
   mend.action(async () => {
     const flags = mend.opts<MendFlags>();
-    const run = (camera: ClusterCamera) => new MendRun(camera, environment, flags).run();
-    keep(await withCamera(flags, environment, run));
+    const run = (poller: ClusterPoller) => new MendRun(poller, environment, flags).run();
+    keep(await withPoller(flags, environment, run));
   });
 }
 
@@ -126,15 +126,15 @@ function isDone({ kind, setId, node }: MendStep, { sets, nodes }: ReportedLayout
 }
 
 class MendRun {
-  readonly #camera: ClusterCamera;
+  readonly #poller: ClusterPoller;
   readonly #environment: ToolEnvironment;
   readonly #flags: MendFlags;
   #isInterrupted = false;
   /** The spares that cannot join a set, each with the reason. */
   #unfit: string[] = [];
 
-  constructor(camera: ClusterCamera, environment: ToolEnvironment, flags: MendFlags) {
-    this.#camera = camera;
+  constructor(poller: ClusterPoller, environment: ToolEnvironment, flags: MendFlags) {
+    this.#poller = poller;
     this.#environment = environment;
     this.#flags = flags;
   }
@@ -235,7 +235,7 @@ class MendRun {
   }
 
   async #layout(): Promise<ReportedLayout> {
-    const layout = await askLayout((words) => this.#camera.ask(words));
+    const layout = await askLayout((words) => this.#poller.ask(words));
     if (typeof layout !== "string") return layout;
     throw new ToolError(`the node does not show the places of the cluster: ${layout}`, {
       hint: "Ask a node of a cluster that runs dkv 0.4.0 or later.",
@@ -258,7 +258,7 @@ class MendRun {
   }
 
   async #ask(node: ReportedPlace, words: Words): Promise<Buffer> {
-    return await (await this.#camera.clientOf(node)).request(words, NODE_MS);
+    return await (await this.#poller.clientOf(node)).request(words, NODE_MS);
   }
 
   /** Returns the error that the node replies. A node that is starting, or has to ask again, gets a few seconds. */

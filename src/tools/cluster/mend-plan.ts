@@ -10,19 +10,19 @@
  * continues with a new plan.
  */
 
-import { formatOfVersion } from "../../base/record/formats.ts";
 import {
   bestSwap,
   type ListedNode,
   type MemberSwap,
   risksOf,
-} from "../../base/slots/failure-domains.ts";
+} from "../../base/placement/failure-domains.ts";
+import { isWhole, spreadingHandovers } from "../../base/placement/writer-spread.ts";
+import { formatOfVersion } from "../../base/record/formats.ts";
 import type {
   ReportedCopies,
   ReportedLayout,
   ReportedPlace,
-} from "../../base/slots/layout-report.ts";
-import { isWhole, spreadingHandovers } from "../../base/slots/writer-spread.ts";
+} from "../../base/reports/layout-report.ts";
 import { formatAddress } from "../client/resp-client.ts";
 
 export type MendStep =

@@ -9,12 +9,12 @@ import { EXIT_FAILED, ToolError } from "../tool-error.ts";
 import { nodeName, writerOf } from "./cluster-names.ts";
 import {
   allNodes,
-  type ClusterCamera,
   type ClusterPicture,
+  type ClusterPoller,
   hasAnswered,
   requireInfo,
-  withCamera,
-} from "./cluster-picture.ts";
+  withPoller,
+} from "./cluster-poller.ts";
 import { findDistantRules } from "./distant-rules.ts";
 
 /** The writer counts its keys twice. */
@@ -48,13 +48,13 @@ Examples:
     );
   mode.action(async (wanted: string | undefined) => {
     const flags = mode.opts<ModeFlags>();
-    await withCamera(flags, environment, async (camera) => {
-      const picture = await camera.take();
+    await withPoller(flags, environment, async (poller) => {
+      const picture = await poller.take();
       const obstacles = obstaclesOf(picture);
       const current = picture.mode;
       if (wanted !== undefined && wanted !== current) {
-        if (wanted === "sharded") await requireShardable(camera, picture, flags, environment);
-        await changeMode(camera, picture, wanted);
+        if (wanted === "sharded") await requireShardable(poller, picture, flags, environment);
+        await changeMode(poller, picture, wanted);
       }
       const json = JSON.stringify({ mode: wanted ?? current, ...obstacles }, null, 2);
       stdout.write(`${flags.json === true ? json : report(picture, wanted, obstacles)}\n`);
@@ -106,18 +106,18 @@ function refuseObstacles(picture: ClusterPicture, obstacles: Obstacles): void {
 
 /** Throws ToolError if clients or rules of time series need a plain cluster, unless the change is forced. */
 export async function requireShardable(
-  camera: ClusterCamera,
+  poller: ClusterPoller,
   picture: ClusterPicture,
   flags: Pick<ModeFlags, "force">,
   environment: ToolEnvironment,
 ): Promise<void> {
   if (flags.force !== true) refuseObstacles(picture, obstaclesOf(picture));
-  await checkRules(camera, picture, flags, environment);
+  await checkRules(poller, picture, flags, environment);
 }
 
 /** Refuses the change if it would stop rules. With --force it only names them. */
 async function checkRules(
-  camera: ClusterCamera,
+  poller: ClusterPoller,
   { sets: [set] }: ClusterPicture,
   { force }: Pick<ModeFlags, "force">,
   { stderr }: ToolEnvironment,
@@ -126,7 +126,7 @@ async function checkRules(
   if (writer === undefined || !hasAnswered(writer)) return;
   const hash = writer.info.get("slot_hash") as SlotHash;
   const { count, named, problem } = writer.isReachable
-    ? await findDistantRules(await camera.clientOf(writer), hash)
+    ? await findDistantRules(await poller.clientOf(writer), hash)
     : { count: 0, named: [], problem: writer.problem };
   if (problem !== undefined)
     stderr.write(`not all rules of time series were checked: ${problem}\n`);
@@ -142,7 +142,7 @@ async function checkRules(
 }
 
 export async function changeMode(
-  camera: ClusterCamera,
+  poller: ClusterPoller,
   picture: ClusterPicture,
   mode: string,
 ): Promise<void> {
@@ -159,8 +159,8 @@ export async function changeMode(
     );
   const reply =
     writer !== undefined && hasAnswered(writer)
-      ? await (await camera.clientOf(writer)).request(words, CHANGE_MS)
-      : await camera.ask(words);
+      ? await (await poller.clientOf(writer)).request(words, CHANGE_MS)
+      : await poller.ask(words);
   const error = errorOf(reply);
   if (error !== undefined)
     throw new ToolError(`the cluster answers: ${error}`, { exitCode: EXIT_FAILED });

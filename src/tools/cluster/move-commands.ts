@@ -8,7 +8,7 @@ import type { ToolEnvironment } from "../environment.ts";
 import { styleFor } from "../terminal/text-table.ts";
 import { EXIT_FAILED, ToolError } from "../tool-error.ts";
 import { findSet } from "./cluster-names.ts";
-import { type ClusterPicture, withCamera } from "./cluster-picture.ts";
+import { type ClusterPicture, withPoller } from "./cluster-poller.ts";
 import {
   findMove,
   openMovesJson,
@@ -70,15 +70,15 @@ async function runRequest(
     ...{ isDryRun: flags.dryRun === true, isWaiting: flags.wait },
     ...{ isAgreed: flags.yes === true, isJson: flags.json === true },
   };
-  return await withCamera(flags, environment, async (camera) => {
-    const picture = await camera.take();
+  return await withPoller(flags, environment, async (poller) => {
+    const picture = await poller.take();
     if (picture.mode === "plain")
       throw new ToolError("a plain cluster has one replica set and moves no slots", {
         hint: "Make it sharded first: `cluster mode --help`.",
         exitCode: EXIT_FAILED,
       });
     const request = requestOf(picture);
-    return await new MoveRun(camera, environment, { request, options }).run(picture);
+    return await new MoveRun(poller, environment, { request, options }).run(picture);
   });
 }
 
@@ -185,10 +185,10 @@ function addMoves(cluster: Command, environment: ToolEnvironment): void {
     .addHelpText("after", examples(environment, ["moves -p 7000", "moves -p 7000 --json"]));
   moves.action(async () => {
     const flags = moves.opts<ConnectionFlags & { json?: boolean }>();
-    await withCamera(flags, environment, async (camera) => {
+    await withPoller(flags, environment, async (poller) => {
       const { stdout, variables } = environment;
-      const open = openMovesOf(await camera.ask(["CLUSTER", "MOVES"]));
-      const picture = await camera.take();
+      const open = openMovesOf(await poller.ask(["CLUSTER", "MOVES"]));
+      const picture = await poller.take();
       if (flags.json === true) {
         stdout.write(`${JSON.stringify(openMovesJson(open, picture), null, 2)}\n`);
         return;
@@ -215,11 +215,11 @@ function addAbort(cluster: Command, environment: ToolEnvironment): void {
       `\nSlots that have moved already stay there: \`cluster move\` brings them back.\n${examples(environment, ["abort -p 7000 all", "abort -p 7000 5be1c0aa"])}`,
     );
   abort.action(async (name: string) => {
-    await withCamera(abort.opts<ConnectionFlags>(), environment, async (camera) => {
-      const open = openMovesOf(await camera.ask(["CLUSTER", "MOVES"]));
+    await withPoller(abort.opts<ConnectionFlags>(), environment, async (poller) => {
+      const open = openMovesOf(await poller.ask(["CLUSTER", "MOVES"]));
       const isAll = name.toLowerCase() === "all";
       const id = isAll ? "ALL" : findMove(open, name);
-      const reply = decodeReply(await camera.ask(["CLUSTER", "ABORT", id]));
+      const reply = decodeReply(await poller.ask(["CLUSTER", "ABORT", id]));
       if (reply instanceof Error) {
         throw new ToolError(`the cluster refuses: ${reply.message}`, {
           hint: "Ask again in a moment, or another node; `cluster moves` shows what is open.",

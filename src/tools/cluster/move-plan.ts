@@ -14,7 +14,7 @@ import { formatAddress } from "../client/resp-client.ts";
 import { type Style, textTable } from "../terminal/text-table.ts";
 import { EXIT_FAILED, ToolError } from "../tool-error.ts";
 import { idsLike, setName, shortId, writerOf } from "./cluster-names.ts";
-import type { ClusterPicture } from "./cluster-picture.ts";
+import type { ClusterPicture } from "./cluster-poller.ts";
 import { parseSpans, spansJson, spansText } from "./slot-spans.ts";
 
 /** What a source's writer says of a move that it carries out now. */

@@ -17,7 +17,7 @@ import {
 import { slotCount } from "../../base/slots/slot-ranges.ts";
 import { bytesText, durationText } from "../../base/text/figures.ts";
 import { shortId, writerOf } from "./cluster-names.ts";
-import type { ClusterPicture } from "./cluster-picture.ts";
+import type { ClusterPicture } from "./cluster-poller.ts";
 import { runningMovesOf } from "./move-plan.ts";
 
 /** What a set has sent since it was first looked at. */

@@ -26,7 +26,7 @@ import { askAgreement, canAsk } from "../terminal/agreement.ts";
 import { styleFor } from "../terminal/text-table.ts";
 import { EXIT_FAILED, EXIT_NOT_DONE, EXIT_OK, ToolError } from "../tool-error.ts";
 import { setName } from "./cluster-names.ts";
-import type { ClusterPicture, ClusterView } from "./cluster-picture.ts";
+import type { ClusterPicture, ClusterView } from "./cluster-poller.ts";
 import { openMovesOf, planJson, planOf, planTable } from "./move-plan.ts";
 import { SourceMeter, type SourceProgress, sumOf } from "./move-progress.ts";
 import { type MoveScreen, moveScreen, NO_SCREEN } from "./move-screen.ts";

@@ -8,12 +8,12 @@ import { EXIT_FAILED, EXIT_NOT_DONE, ToolError } from "../tool-error.ts";
 import { findNode, nodeName } from "./cluster-names.ts";
 import {
   allNodes,
-  type ClusterCamera,
   type ClusterPicture,
+  type ClusterPoller,
   type NodePicture,
   requireInfo,
   servesAsWriter,
-} from "./cluster-picture.ts";
+} from "./cluster-poller.ts";
 import { observationOf } from "./picture-findings.ts";
 
 const POLL_MS = 20;
@@ -26,12 +26,12 @@ export interface FailoverOptions {
 
 /** What is to be printed once the node is the writer. */
 export async function failOver(
-  camera: ClusterCamera,
+  poller: ClusterPoller,
   name: string,
   { environment, timeoutMs }: FailoverOptions,
 ): Promise<string> {
   const { clock } = environment;
-  const picture = await camera.take();
+  const picture = await poller.take();
   const node = findNode(picture, name);
   if (node.role === "writer") {
     const set = picture.sets.find(({ nodes }) => nodes.includes(node))!;
@@ -40,13 +40,13 @@ export async function failOver(
       hint: `Name the replica that is to be the writer:\n${replicas.join("\n")}`,
     });
   }
-  const client = await camera.clientOf(node);
+  const client = await poller.clientOf(node);
   const startMs = clock.monotonicMs();
   const error = errorOf(await client.request(["CLUSTER", "FAILOVER"], timeoutMs));
   if (error !== undefined)
     throw new ToolError(`${nodeName(node)} refuses: ${error}`, { exitCode: EXIT_FAILED });
   const leftMs = () => Math.max(1, timeoutMs - (clock.monotonicMs() - startMs));
-  while (!(await isWriter(camera, node, leftMs()))) {
+  while (!(await isWriter(poller, node, leftMs()))) {
     if (clock.monotonicMs() - startMs > timeoutMs) {
       throw new ToolError(`${nodeName(node)} is not the writer after ${timeoutMs / 1000} s`, {
         hint: "It may still become so: look with `cluster status`. A replica that lags far behind does not take over.",
@@ -64,11 +64,11 @@ function pause(clock: Clock): Promise<void> {
 }
 
 async function isWriter(
-  camera: ClusterCamera,
+  poller: ClusterPoller,
   node: NodePicture,
   limitMs: number,
 ): Promise<boolean> {
-  const client = await camera.clientOf(node);
+  const client = await poller.clientOf(node);
   const reply = await client.request(["INFO", "replication", "dkv"], limitMs);
   return servesAsWriter(infoFields(`${reply}`));
 }
@@ -88,13 +88,13 @@ function requireSpared(picture: ClusterPicture, node: NodePicture): void {
 
 /** What is to be printed once the node has ended, as by SIGTERM: it hands its role over first. */
 export async function stop(
-  camera: ClusterCamera,
+  poller: ClusterPoller,
   name: string,
   isForced: boolean,
 ): Promise<string> {
-  const picture = await camera.take();
+  const picture = await poller.take();
   const node = findNode(picture, name);
-  const client = await camera.clientOf(node);
+  const client = await poller.clientOf(node);
   if (!isForced) requireSpared(picture, node);
   const error = await client.request(["SHUTDOWN"]).then(errorOf, (problem) => {
     // The end of the connection is the answer.
@@ -105,8 +105,8 @@ export async function stop(
 }
 
 /** What is to be printed once the cluster has forgotten the node. */
-export async function forget(camera: ClusterCamera, name: string): Promise<string> {
-  const picture = await camera.take();
+export async function forget(poller: ClusterPoller, name: string): Promise<string> {
+  const picture = await poller.take();
   requireInfo(picture, EXIT_NOT_DONE);
   // A spare is in no set, and so in no picture.
   const node = WHOLE_ID.test(name) ? undefined : findNode(picture, name);
@@ -118,7 +118,7 @@ export async function forget(camera: ClusterCamera, name: string): Promise<strin
   }
   const other = allNodes(picture).find(({ isReachable }) => isReachable);
   if (other === undefined) throw new ToolError("no node answers");
-  const client = await camera.clientOf(other);
+  const client = await poller.clientOf(other);
   const shown = node === undefined ? name : nodeName(node);
   const error = errorOf(await client.request(["CLUSTER", "FORGET", node?.id ?? name]));
   if (error === undefined) return `${shown} is forgotten\n`;

@@ -1,5 +1,5 @@
 /** Applies the rules of health to a picture of a cluster, and prints the findings. */
-import { risksOf } from "../../base/slots/failure-domains.ts";
+import { risksOf } from "../../base/placement/failure-domains.ts";
 import { findingsOf } from "../../health/findings.ts";
 import { NodeReading } from "../../health/node-reading.ts";
 import {
@@ -17,7 +17,7 @@ import {
   askedNodes,
   type ClusterPicture,
   type SetPicture,
-} from "./cluster-picture.ts";
+} from "./cluster-poller.ts";
 
 const SILENT =
   "does not answer: it is down, its port is closed, or it has not reached ZooKeeper. Read its log";

@@ -6,9 +6,9 @@ import {
   risksOf,
   riskText,
   type SetRisk,
-} from "../../base/slots/failure-domains.ts";
-import type { ReportedCopies, ReportedLayout } from "../../base/slots/layout-report.ts";
-import { isWhole } from "../../base/slots/writer-spread.ts";
+} from "../../base/placement/failure-domains.ts";
+import { isWhole } from "../../base/placement/writer-spread.ts";
+import type { ReportedCopies, ReportedLayout } from "../../base/reports/layout-report.ts";
 import { canMend } from "./mend-plan.ts";
 
 /** Returns one risk for each set: that of its zones, if it has both. */

@@ -2,7 +2,7 @@
 
 import { formatOfVersion } from "../../base/record/formats.ts";
 import { formatAddress } from "../client/resp-client.ts";
-import { type AskedNode, allNodes, askedNodes, type ClusterPicture } from "./cluster-picture.ts";
+import { type AskedNode, allNodes, askedNodes, type ClusterPicture } from "./cluster-poller.ts";
 
 export interface WayBack {
   /** The highest format of any node's log. */

@@ -1,6 +1,6 @@
 /** What a writer says of a lacking member, how it slows writes for it, and when a node may drop its old data. */
 import { expect, test } from "bun:test";
-import { healingText } from "../../../src/base/slots/healing-report.ts";
+import { healingText } from "../../../src/base/reports/healing-report.ts";
 import { Healing } from "../../../src/cluster/checkpoints/healing.ts";
 import { mayDropOldCopy, type OldCopyView } from "../../../src/cluster/checkpoints/old-copy.ts";
 import { DEFAULT_REPLICATION_OPTIONS } from "../../../src/cluster/replication/options.ts";

@@ -1,6 +1,6 @@
 /** Copies are spread over zones and machines: by the pure functions, and by nodes that arrive one after the other. */
 import { describe, expect, test } from "bun:test";
-import { domainOf, type NodePlace, risksOf } from "../../../src/base/slots/failure-domains.ts";
+import { domainOf, type NodePlace, risksOf } from "../../../src/base/placement/failure-domains.ts";
 import {
   type ReplicaSetDocument,
   replicaSetDocument,

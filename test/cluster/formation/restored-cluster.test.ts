@@ -15,7 +15,7 @@ import {
 } from "../../../src/cluster/formation/restored-cluster.ts";
 import { writeRestoredSetNote } from "../../../src/cluster/formation/restored-set.ts";
 import { setIdOf } from "../../../src/cluster/formation/retired-set.ts";
-import { joinCluster } from "../../../src/cluster/node/join-cluster.ts";
+import { joinCluster } from "../../../src/cluster/start/join-cluster.ts";
 import { openIdentity } from "../../../src/store/directory/identity.ts";
 import { RESTORED_SET_FILE } from "../../../src/store/directory/layout.ts";
 import { MemoryFileSystem } from "../../support/memory-file-system.ts";

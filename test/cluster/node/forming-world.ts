@@ -1,6 +1,6 @@
 /** Nodes without stores that register, follow the documents and look for their sets. */
 import { expect } from "bun:test";
-import type { NodePlace } from "../../../src/base/slots/failure-domains.ts";
+import type { NodePlace } from "../../../src/base/placement/failure-domains.ts";
 import {
   type NodeDocument,
   replicaSetDocument,

@@ -1,7 +1,7 @@
 /** One simulated replica set with data in tables, whose disks a test makes sick. */
 import { expect, spyOn } from "bun:test";
+import { SickDiskWatch } from "../../../src/cluster/leadership/sick-disk.ts";
 import type { ClusterNodeOptions } from "../../../src/cluster/node/cluster-node.ts";
-import { SickDiskWatch } from "../../../src/cluster/node/sick-disk.ts";
 import { TableMending } from "../../../src/lsm/mending.ts";
 import { contentsOf, look } from "../../sim/cluster/store-contents.ts";
 import { TraceLogger } from "../../sim/cluster/trace-logger.ts";

@@ -1,6 +1,6 @@
 /** Sets that go on without members that are gone for good (take-over.ts), and what becomes of one that comes back after all. */
 import { expect, test } from "bun:test";
-import { takenOver } from "../../../src/cluster/node/take-over.ts";
+import { takenOver } from "../../../src/cluster/operator/take-over.ts";
 import { AbstractCluster } from "./abstract-cluster.ts";
 import type { AbstractNode } from "./abstract-node.ts";
 

@@ -6,7 +6,7 @@ import { runExport } from "../../../src/app/directory/export-command.ts";
 import { SystemClock } from "../../../src/base/clock.ts";
 import { DiskFileSystem } from "../../../src/base/disk/file-system.ts";
 import { SystemProcessMemory } from "../../../src/base/memory/process-memory.ts";
-import { MemberFile } from "../../../src/cluster/node/member-file.ts";
+import { MemberFile } from "../../../src/cluster/start/member-file.ts";
 import { askAll, until } from "../../support/dkv-cluster.ts";
 import { DkvProcess } from "../../support/dkv-process.ts";
 import { runCommand } from "../../support/managed-dkv.ts";

@@ -3,9 +3,9 @@
 import { describe, expect, test } from "bun:test";
 import { Distances } from "../../../src/search/vectors/distances.ts";
 import { PartNumber } from "../../../src/search/vectors/field-parts.ts";
+import { Int8Bounds, Int8Vectors } from "../../../src/search/vectors/int8-vectors.ts";
 import { kernels } from "../../../src/search/vectors/kernels.ts";
 import { idsOf } from "../../../src/search/vectors/list-pages.ts";
-import { SketchBounds, Sketches } from "../../../src/search/vectors/sketches.ts";
 import { SLAB_BYTES, Slabs } from "../../../src/search/vectors/slabs.ts";
 import { encodeVector, isVector } from "../../../src/search/vectors/vector-spec.ts";
 import { ModelField } from "./model-field.ts";
@@ -22,7 +22,7 @@ test.each(["L2", "IP", "COSINE"] as const)(
       for (const dimensions of [1, 3, 700]) {
         const model = new ModelField({ type, metric, dimensions });
         const { spec, random } = model;
-        const sketches = new Sketches(spec, new Slabs(model));
+        const sketches = new Int8Vectors(spec, new Slabs(model));
         const vectors = MAGNITUDES.flatMap((magnitude) => [
           model.draw().map((element) => element * magnitude),
           new Array(dimensions).fill((random.between(-99, 99) / 7) * magnitude),
@@ -32,7 +32,7 @@ test.each(["L2", "IP", "COSINE"] as const)(
         sketches.reserve(0);
         for (const [document, vector] of vectors.entries()) sketches.put(document, vector);
         for (const query of vectors) {
-          const bounds = new SketchBounds(spec, query);
+          const bounds = new Int8Bounds(spec, query);
           const distances = new Distances(spec, query);
           const wrong = vectors.findIndex((vector, document) => {
             const bound = bounds.of(sketches.rowOf(document));
@@ -132,13 +132,13 @@ test("Bounds of a batch equal those of single rows, for any length and after ano
   const model = new ModelField({ dimensions: 70 });
   const { spec } = model;
   const draw = () => encodeVector(spec, model.draw());
-  const sketches = new Sketches(spec, new Slabs(model));
+  const sketches = new Int8Vectors(spec, new Slabs(model));
   sketches.reserve(0);
   for (let document = 2; document < 11; document++) sketches.put(document, draw());
   sketches.put(1, undefined);
   const rows = [9, 8, 0, 1, 1e6, 2, 3, 4, 5, 6, 10].map((document) => sketches.rowOf(document));
   for (let count = 0; count <= rows.length; count++) {
-    const bounds = new SketchBounds(spec, draw());
+    const bounds = new Int8Bounds(spec, draw());
     const results = new Float64Array(count);
     bounds.ofEach(Int32Array.from(rows), count, results);
     expect([...results]).toEqual(rows.slice(0, count).map((row) => bounds.of(row)));

@@ -19,8 +19,8 @@ import {
   setPath,
   USERS_PATH,
 } from "../../../src/cluster/coordination/paths.ts";
-import { CANNOT_OPEN } from "../../../src/cluster/node/damaged-start.ts";
 import type { NodeLife } from "../../../src/cluster/replication/quorum.ts";
+import { CANNOT_OPEN } from "../../../src/cluster/start/damaged-start.ts";
 import { isDiskFault } from "../disk.ts";
 import type { Life, SimProcess } from "../process.ts";
 import type { Simulation } from "../simulation.ts";

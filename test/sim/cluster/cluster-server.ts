@@ -17,7 +17,8 @@ import type { ReplicaSetDocument } from "../../../src/cluster/coordination/docum
 import { MemoryCoordinator } from "../../../src/cluster/coordination/memory-coordinator.ts";
 import type { MemoryEnsemble } from "../../../src/cluster/coordination/memory-ensemble.ts";
 import type { SetShape } from "../../../src/cluster/formation/placement.ts";
-import { GivingWay } from "../../../src/cluster/links/giving-way.ts";
+import { SickDiskWatch } from "../../../src/cluster/leadership/sick-disk.ts";
+import { StepDownPolicy } from "../../../src/cluster/leadership/step-down-policy.ts";
 import type { SetMember } from "../../../src/cluster/member/set-member.ts";
 import {
   ClusterNode,
@@ -25,7 +26,6 @@ import {
   type NodeIdentity,
 } from "../../../src/cluster/node/cluster-node.ts";
 import { ReplicationView } from "../../../src/cluster/node/replication-view.ts";
-import { SickDiskWatch } from "../../../src/cluster/node/sick-disk.ts";
 import type { ReplicationOptions } from "../../../src/cluster/replication/options.ts";
 import { Config } from "../../../src/config/config.ts";
 import type { Users } from "../../../src/execution/access/users.ts";
@@ -99,7 +99,7 @@ export interface ServerOptions {
 }
 
 /** Short, so that handovers fall among the faults. */
-const SPREAD_TIMES = { steadyMs: 50, turnMs: 300, reliefMs: 1000 };
+const SPREAD_TIMES = { steadyMs: 50, turnMs: 300, cooldownMs: 1000 };
 export const DIRECTORY = "/data";
 const KIB = 1024;
 const CHUNK_BYTES = 8 * KIB;
@@ -228,7 +228,12 @@ export class ClusterServer {
     if (sickDisks) new SickDiskWatch(parts);
     if (!triesLinks) return;
     const { lossMs } = replication;
-    new GivingWay({ ...parts, port: this.#port, lossMs, random: (count) => random.bytes(count) });
+    new StepDownPolicy({
+      ...parts,
+      port: this.#port,
+      lossMs,
+      random: (count) => random.bytes(count),
+    });
   }
 
   #startUsers(): Promise<void> {

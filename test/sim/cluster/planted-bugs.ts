@@ -205,7 +205,7 @@ export const CLUSTER_BUGS: readonly ClusterBug[] = [
   },
   {
     name: "a node that lost power unsynced keeps its incarnation",
-    file: "src/cluster/node/member-file.ts",
+    file: "src/cluster/start/member-file.ts",
     correct: "const isNew = wasExposed && !isSameBoot(bootId, this.#state.bootId);",
     wrong: "const isNew = false;",
     theme: "unsynced power",

@@ -2,7 +2,7 @@
  * An operator who changes the priorities of nodes all the time. So members rank each other by values that are out of date, and
  * writers hand over, whatever fails meanwhile. A node that starts again has the default priority.
  */
-import { LAST_RESORT } from "../../../src/base/slots/replica-priority.ts";
+import { LAST_RESORT } from "../../../src/base/placement/replica-priority.ts";
 import type { SimRandom } from "../random.ts";
 import type { Scheduler } from "../scheduler.ts";
 import type { ClusterNodes } from "./cluster-nodes.ts";

@@ -6,7 +6,7 @@
  */
 import { sleep } from "../../../src/base/clock.ts";
 import { CorruptionError } from "../../../src/base/errors.ts";
-import { DEFAULT_PRIORITY, LAST_RESORT } from "../../../src/base/slots/replica-priority.ts";
+import { DEFAULT_PRIORITY, LAST_RESORT } from "../../../src/base/placement/replica-priority.ts";
 import { DEFAULT_REPLICATION_OPTIONS } from "../../../src/cluster/replication/options.ts";
 import { partsOf } from "../../support/store-parts.ts";
 import type { Life, SimProcess } from "../process.ts";

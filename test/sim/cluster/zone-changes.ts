@@ -2,7 +2,7 @@
  * An operator who mends all the time: nodes get other zones, spares are sent into sets, and learners leave them. So writers swap
  * members again and again, with places that are out of date, whatever fails meanwhile.
  */
-import { spreadingHandovers } from "../../../src/base/slots/writer-spread.ts";
+import { spreadingHandovers } from "../../../src/base/placement/writer-spread.ts";
 import type { MemoryEnsemble } from "../../../src/cluster/coordination/memory-ensemble.ts";
 import { childrenOf } from "../../../src/cluster/coordination/memory-tree.ts";
 import { NODES_PATH } from "../../../src/cluster/coordination/paths.ts";

@@ -7,7 +7,7 @@ import { SystemClock } from "../../../src/base/clock.ts";
 import { DiskFileSystem } from "../../../src/base/disk/file-system.ts";
 import { CLUSTER_PATH } from "../../../src/cluster/coordination/paths.ts";
 import { loginsOf } from "../../../src/cluster/coordination/zookeeper-access.ts";
-import { encodeMemberState } from "../../../src/cluster/node/member-file.ts";
+import { encodeMemberState } from "../../../src/cluster/start/member-file.ts";
 import { MachineFolder } from "../../../src/tools/apply/folder/cluster-folder.ts";
 import { ShellRescue } from "../../../src/tools/apply/machine/machine-rescue.ts";
 import { connect, connected } from "../../cluster/coordination/zookeeper-harness.ts";

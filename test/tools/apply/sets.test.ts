@@ -7,7 +7,7 @@ import { RunningCluster } from "../../../src/tools/apply/cluster-access.ts";
 import { readFolder } from "../../../src/tools/apply/folder/folder-store.ts";
 import { MATCH_FOLDER } from "../../../src/tools/apply/match-folder.ts";
 import type { ApplyFlags } from "../../../src/tools/apply/procedure.ts";
-import { ClusterCamera, type ClusterPicture } from "../../../src/tools/cluster/cluster-picture.ts";
+import { type ClusterPicture, ClusterPoller } from "../../../src/tools/cluster/cluster-poller.ts";
 import { ToolError } from "../../../src/tools/tool-error.ts";
 import { rotate, rotation, servingWithClients } from "../rotate/scenarios.ts";
 import { Bench, HOSTS, LATER_HOSTS, NEW, packageOf, removeBenches, WITH_SETS } from "./bench.ts";
@@ -218,8 +218,8 @@ test("a refused handover fails only if the node stays the primary", async () => 
     }));
     return { sets: [{ id: "set", nodes }] } as unknown as ClusterPicture;
   };
-  using take = spyOn(ClusterCamera.prototype, "take");
-  using _ = spyOn(ClusterCamera.prototype, "clientOf").mockImplementation(() =>
+  using take = spyOn(ClusterPoller.prototype, "take");
+  using _ = spyOn(ClusterPoller.prototype, "clientOf").mockImplementation(() =>
     Promise.reject(new ToolError("refused")),
   );
   const environment = toolEnvironment({ command: "dkv", variables: {}, random: Math.random });

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import type { ClusterPicture } from "../../../src/tools/cluster/cluster-picture.ts";
+import type { ClusterPicture } from "../../../src/tools/cluster/cluster-poller.ts";
 import {
   backupLine,
   headline,

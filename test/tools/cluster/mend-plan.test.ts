@@ -1,7 +1,7 @@
 /** The plans of `cluster mend`, and what it says when a set stays at risk. */
 import { expect, test } from "bun:test";
-import { risksOf } from "../../../src/base/slots/failure-domains.ts";
-import type { ReportedLayout, ReportedPlace } from "../../../src/base/slots/layout-report.ts";
+import { risksOf } from "../../../src/base/placement/failure-domains.ts";
+import type { ReportedLayout, ReportedPlace } from "../../../src/base/reports/layout-report.ts";
 import { type MendStep, planMend } from "../../../src/tools/cluster/mend-plan.ts";
 import { adviceFor, gravestRisks } from "../../../src/tools/cluster/risk-report.ts";
 import { SimRandom } from "../../sim/random.ts";

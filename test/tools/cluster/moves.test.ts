@@ -8,7 +8,7 @@ import type {
   ClusterPicture,
   ClusterView,
   SetPicture,
-} from "../../../src/tools/cluster/cluster-picture.ts";
+} from "../../../src/tools/cluster/cluster-poller.ts";
 import {
   findMove,
   openMovesOf,

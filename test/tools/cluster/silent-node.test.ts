@@ -3,7 +3,7 @@ import { afterAll, beforeAll, expect, test } from "bun:test";
 import type { TCPSocketListener } from "bun";
 import { SystemClock } from "../../../src/base/clock.ts";
 import { RespClient } from "../../../src/tools/client/resp-client.ts";
-import { ClusterCamera } from "../../../src/tools/cluster/cluster-picture.ts";
+import { ClusterPoller } from "../../../src/tools/cluster/cluster-poller.ts";
 import { DKV } from "../../support/dkv-program.ts";
 import { runTool } from "../../support/tool.ts";
 
@@ -31,9 +31,9 @@ test("a password that nobody looks at is waited for no longer than a connection"
 });
 
 test("a picture of a cluster is not waited for for ever", async () => {
-  const camera = new ClusterCamera([address()], { clock, password: "" });
-  await expect(camera.take()).rejects.toThrow("has not answered for 5 s");
-  camera.close();
+  const poller = new ClusterPoller([address()], { clock, password: "" });
+  await expect(poller.take()).rejects.toThrow("has not answered for 5 s");
+  poller.close();
 }, 120_000);
 
 /** Listens, and never accepts: once its short queue is full, the system drops what asks for a connection. */

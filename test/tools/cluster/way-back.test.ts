@@ -4,7 +4,7 @@ import type {
   ClusterPicture,
   NodePicture,
   SetPicture,
-} from "../../../src/tools/cluster/cluster-picture.ts";
+} from "../../../src/tools/cluster/cluster-poller.ts";
 import { wayBackLines, wayBackOf } from "../../../src/tools/cluster/way-back.ts";
 
 function nodeWith(fields: Record<string, string>): NodePicture {

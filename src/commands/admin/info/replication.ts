@@ -6,7 +6,7 @@
  * newest frame that its readers see. The offset of slaveN is the newest frame that is durable there, as WAIT counts it.
  */
 
-import { countAtRisk } from "../../../base/slots/failure-domains.ts";
+import { countAtRisk } from "../../../base/placement/failure-domains.ts";
 import type {
   CheckpointStatus,
   ReplicaStatus,

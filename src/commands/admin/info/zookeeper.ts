@@ -1,6 +1,6 @@
 /** The fields of INFO dkv about the servers of ZooKeeper and about DNS. They are absent until the node has looked. */
 import { dueParts } from "../../../base/net/certificate-life.ts";
-import { isInQuorum, type ZookeeperServerReport } from "../../../base/slots/ensemble-report.ts";
+import { isInQuorum, type ZookeeperServerReport } from "../../../base/reports/ensemble-report.ts";
 import type { Replication } from "../../../cluster/replication-status.ts";
 import type { InfoField } from "./text.ts";
 

@@ -13,7 +13,7 @@ import type { ToolEnvironment } from "../../environment.ts";
 import type { MachineChecker } from "../../setup/machine-findings.ts";
 import { type Style, styleFor } from "../../terminal/text-table.ts";
 import { EXIT_FAILED, EXIT_OK, ToolError } from "../../tool-error.ts";
-import { askedNodes, type ClusterCamera, withCamera } from "../cluster-picture.ts";
+import { askedNodes, type ClusterPoller, withPoller } from "../cluster-poller.ts";
 import { findingsText, printable } from "../picture-findings.ts";
 import { tooOldLines } from "../way-back.ts";
 import { judgeMachine, printMachine } from "./local-check.ts";
@@ -97,8 +97,8 @@ async function runCheck(
   let machine: ReturnType<typeof judgeMachine> | undefined;
   try {
     if (local === undefined)
-      return await withCamera(flags, environment, (camera) =>
-        checkCluster(camera, flags, environment, bundle),
+      return await withPoller(flags, environment, (poller) =>
+        checkCluster(poller, flags, environment, bundle),
       );
     machine = judgeMachine(folder, environment);
     return printMachine(await machine, json, environment);
@@ -111,17 +111,17 @@ async function runCheck(
 }
 
 async function checkCluster(
-  camera: ClusterCamera,
+  poller: ClusterPoller,
   flags: CheckFlags,
   environment: ToolEnvironment,
   bundle: SupportBundle | undefined,
 ): Promise<boolean> {
   const { stdout, variables } = environment;
-  const judging = judgeUntilPassed(camera, flags, environment);
+  const judging = judgeUntilPassed(poller, flags, environment);
   if (bundle !== undefined) {
     const picture = (await bundle.addVerdict("findings.json", judging))?.picture;
     const addresses = picture === undefined ? addressesOf(flags) : askedNodes(picture);
-    await bundle.addNodes(addresses, (it) => camera.clientOf(it), picture?.isStandalone !== true);
+    await bundle.addNodes(addresses, (it) => poller.clientOf(it), picture?.isStandalone !== true);
   }
   const verdict = await judging;
   if (flags.json) stdout.write(`${JSON.stringify(verdictJson(verdict), null, 2)}\n`);
@@ -131,7 +131,7 @@ async function checkCluster(
 
 /** Returns the last verdict. Tells on standard error what it waits for, whenever that changes. */
 async function judgeUntilPassed(
-  camera: ClusterCamera,
+  poller: ClusterPoller,
   { wait = 0, without }: CheckFlags,
   { clock, stderr }: ToolEnvironment,
 ): Promise<CheckVerdict> {
@@ -140,7 +140,7 @@ async function judgeUntilPassed(
   for (let told = ""; ; await sleep(clock, Math.max(0, Math.min(PAUSE_MS, wait - waitedMs())))) {
     let obstacle: string;
     try {
-      const verdict = await judge(camera, without, clock);
+      const verdict = await judge(poller, without, clock);
       if (verdict.isPassed || waitedMs() >= wait) return verdict;
       const failing = verdict.findings.filter(({ failsCheck }) => failsCheck);
       obstacle = [...failing.map(({ title }) => title), ...verdict.objections].join(" ");

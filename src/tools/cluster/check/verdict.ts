@@ -6,8 +6,8 @@
  * The check passes only on fresh results: a node that has started or become a primary since the first picture has none.
  */
 import { type Clock, sleep } from "../../../base/clock.ts";
+import { domainName, domainOf } from "../../../base/placement/failure-domains.ts";
 import { knowsTrials } from "../../../base/record/formats.ts";
-import { domainName, domainOf } from "../../../base/slots/failure-domains.ts";
 import { findingsOf } from "../../../health/findings.ts";
 import { type Absence, changingSets, type Observation } from "../../../health/observation.ts";
 import { type Finding, shortSetId } from "../../../health/rule.ts";
@@ -19,9 +19,9 @@ import { isNode } from "../cluster-names.ts";
 import {
   type AskedNode,
   askedNodes,
-  type ClusterCamera,
   type ClusterPicture,
-} from "../cluster-picture.ts";
+  type ClusterPoller,
+} from "../cluster-poller.ts";
 import { observationOf } from "../picture-findings.ts";
 
 /** A node answers TRIAL after 15 s at the latest. */
@@ -53,9 +53,9 @@ function standingOf({ info }: AskedNode): string {
 }
 
 /** Returns undefined if the node's INFO now has fresh results, or else why not. */
-async function runTrials(camera: ClusterCamera, node: AskedNode): Promise<string | undefined> {
+async function runTrials(poller: ClusterPoller, node: AskedNode): Promise<string | undefined> {
   try {
-    const client = await camera.clientOf(node);
+    const client = await poller.clientOf(node);
     const reply = decodeReply(await client.request(["TRIAL"], TRIAL_MS_MAX));
     if (isUnknownCommand(reply) && isTooOld(node)) return undefined;
     if (reply instanceof Error)
@@ -107,10 +107,10 @@ function objectionsToLoss({ layout }: ClusterPicture, observation: Observation):
 }
 
 /** Returns the first picture in which no set changes its primary, or the last one within the time limit. */
-async function takeSettled(camera: ClusterCamera, clock: Clock): Promise<ClusterPicture> {
+async function takeSettled(poller: ClusterPoller, clock: Clock): Promise<ClusterPicture> {
   const endMs = clock.monotonicMs() + CHANGE_WAIT_MS_MAX;
   for (; ; await sleep(clock, CHANGE_POLL_MS)) {
-    const picture = await camera.takeAny();
+    const picture = await poller.takeAny();
     const isSettled = changingSets(observationOf(picture)).length === 0;
     if (isSettled || clock.monotonicMs() >= endMs) return picture;
   }
@@ -118,7 +118,7 @@ async function takeSettled(camera: ClusterCamera, clock: Clock): Promise<Cluster
 
 /** `name` is that of `--without`. Throws ToolError if no node answers, or the name is not known. */
 export async function judge(
-  camera: ClusterCamera,
+  poller: ClusterPoller,
   name: string | undefined,
   clock: Clock,
 ): Promise<CheckVerdict> {
@@ -128,11 +128,11 @@ export async function judge(
     const absence = absenceIn(it);
     return answering(it).filter(({ id }) => !absence?.nodeIds.has(id));
   };
-  const tried = counted(await takeSettled(camera, clock)).map(
-    async (node) => [standingOf(node), await runTrials(camera, node)] as const,
+  const tried = counted(await takeSettled(poller, clock)).map(
+    async (node) => [standingOf(node), await runTrials(poller, node)] as const,
   );
   const problems = new Map(await Promise.all(tried));
-  const picture = await camera.takeAny();
+  const picture = await poller.takeAny();
   const nodes = counted(picture);
   const stale = nodes.flatMap((node) => {
     const problem = problems.has(standingOf(node))
