@@ -161,9 +161,9 @@ function startNode(directory: ClusterDirectory, port: number): DetachedProcess {
 
 /** Says what its log says of roles; the rest stays in the file. */
 function tell(port: number, line: string): void {
-  if (!line.includes("the writer of its replica set")) return;
+  if (!line.includes("the primary of its replica set")) return;
   const { epoch } = JSON.parse(line) as { epoch: number };
-  say(`${style.strong(`${port}`)} is the writer of its replica set (epoch ${epoch})`);
+  say(`${style.strong(`${port}`)} is the primary of its replica set (epoch ${epoch})`);
 }
 
 let zookeeper: DetachedProcess | undefined;
@@ -172,7 +172,7 @@ let isStopping = false;
 
 async function stopAll(): Promise<void> {
   isStopping = true;
-  say("\nstopping: writers hand over, everything is synced");
+  say("\nstopping: primaries hand over, everything is synced");
   // ZooKeeper last: nodes tell it that they go.
   await Promise.all([...nodes.values()].reverse().map((each) => each.stop()));
   await zookeeper?.stop();
@@ -323,7 +323,7 @@ function shapeOf(flags: Flags, directory: ClusterDirectory): ClusterShape {
     );
   if (mode === "plain" && sets > 1) fail("A plain cluster has one replica set: remove --sets");
   if (mode === "sharded" && sentinelPort !== 0)
-    fail("Sentinel names the writer of a plain cluster: add --mode plain");
+    fail("Sentinel names the primary of a plain cluster: add --mode plain");
   if (sentinelPort + flags.nodes + flags.spares - 1 > PORT_MAX)
     fail(
       `There are too few Sentinel ports from ${sentinelPort} on: choose a lower --sentinel-port`,

@@ -42,7 +42,7 @@ export function assemble(
   beginAt: number,
   answeredAt: number | undefined,
 ): Timeline | undefined {
-  const served = lines.find(({ msg }) => msg === "the writer of its replica set");
+  const served = lines.find(({ msg }) => msg === "the primary of its replica set");
   const epoch = served?.epoch;
   const claimed = lines.find(({ msg }) => msg === `claiming epoch ${epoch}`);
   const sealed = lines.find(({ msg }) => msg.startsWith(`epoch ${epoch}: `));

@@ -56,7 +56,7 @@ spec:
       # Or a Service's variables, such as DKV_PORT, would be taken for settings.
       enableServiceLinks: false
       automountServiceAccountToken: false
-      # The time of preStop counts. Then a writer hands over, which takes some seconds at most.
+      # The time of preStop counts. Then a primary hands over, which takes some seconds at most.
       terminationGracePeriodSeconds: 35
       securityContext:
         runAsNonRoot: true

@@ -34,7 +34,7 @@ const DEFAULTS: readonly Setting[] = [["maxmemory", "256mb"]];
 const SET_DEFAULTS: readonly Setting[] = [["cluster-writer-timeout", "5000"]];
 const WAIT_MS_MAX = 60_000;
 const POLL_MS = 25;
-const NO_QUORUM = "too few nodes run to have a writer: call start() of a node that is down";
+const NO_QUORUM = "too few nodes run to have a primary: call start() of a node that is down";
 
 /** A gateway takes the shared directives from the writer, and would not follow CONFIG SET for one that it is given. */
 const isOfGateway = ([name]: Setting) =>
@@ -117,7 +117,7 @@ export class Deployment {
 
   /** Resolves with the index of the writer. */
   async writer(): Promise<number> {
-    await this.#until("no node has become the writer", () => {
+    await this.#until("no node has become the primary", () => {
       if (this.#spareCount < 0) throw new Error(NO_QUORUM);
       return this.#findWriter() !== undefined;
     });
@@ -128,7 +128,7 @@ export class Deployment {
   async killWriter(): Promise<number> {
     if (this.#isSet && this.#spareCount < 1)
       throw new Error(
-        "no other node could become the writer: call start() of each node that is down",
+        "no other node could become the primary: call start() of each node that is down",
       );
     await this.#untilReady();
     const index = await this.writer();

@@ -30,7 +30,7 @@ export class WritersRead extends Refusal {}
 
 /** A replica has met a key or field that has expired by the writer's clock, but not by the log's. */
 export const EXPIRY_UNDECLARED = new WritersRead(
-  "TRYAGAIN the key expires just now, and only the writer can tell whether it has",
+  "TRYAGAIN the key expires just now, and only the primary can tell whether it has",
 );
 
 /** The unit needs more log or memory than one unit may have. */

@@ -50,7 +50,7 @@ const ADMISSION_POLL_MS = 5;
 /** Rounds under way at a time. Without a quorum no round ends, and further reads wait for the next one. */
 const ROUNDS_MAX = 8;
 const NO_REPLICAS = "NOREPLICAS Not enough good replicas to write.";
-const NOT_THE_WRITER = "TRYAGAIN this node is not the writer of the slot any more";
+const NOT_THE_WRITER = "TRYAGAIN this node is not the primary of the slot any more";
 
 /** Returns how long the reply to a write waits for its outcome at the node that has run it. */
 export function outcomeWaitMs(quorumTimeoutMs: number): number {

@@ -27,8 +27,8 @@ const UNSERVED_MS_MAX = 10_000;
 const SHORTFALLS: Readonly<Record<Shortfall, string>> = {
   seeking: "starting: this node looks for its replica set",
   forked: "this node has acknowledged writes that its replica set lacks: read its log",
-  unheard: "starting: this node has not caught up with its writer yet",
-  behind: "this node is catching up with its writer",
+  unheard: "starting: this node has not caught up with its primary yet",
+  behind: "this node is catching up with its primary",
   learner: "this node is not a member of its replica set yet",
 };
 
@@ -62,6 +62,6 @@ export function whyNotReady(
   // A node that has just started cannot know for how long its set has not been served.
   const unservedMs = Math.min(own ? cluster.unservedMs(own) : 0, clock.monotonicMs() - startedMs);
   if (unservedMs > UNSERVED_MS_MAX)
-    return "this node's replica set has no writer: start its other members, or follow docs/recovery.md";
+    return "this node's replica set has no primary: start its other members, or follow docs/recovery.md";
   return status.shortfall && SHORTFALLS[status.shortfall];
 }

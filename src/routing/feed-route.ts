@@ -11,7 +11,7 @@ import type { RoutedNode } from "./forward-unit.ts";
 
 const NOT_THE_WRITER: Route = {
   kind: "refuse",
-  error: () => "TRYAGAIN this node is not the writer: a feed connects to the writer of each set",
+  error: () => "TRYAGAIN this node is not the primary: a feed connects to the primary of each set",
 };
 
 /** Returns undefined if the command runs here. */

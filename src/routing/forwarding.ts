@@ -90,7 +90,7 @@ const clientOf = (lane: Lane): RoutedClient => {
 };
 
 export function noWriter(slot: number, { isPlain, isLost }: CurrentTopology): string {
-  const text = `TRYAGAIN ${isPlain ? "The replica set" : `Slot ${slot}`} has no writer at the moment`;
+  const text = `TRYAGAIN ${isPlain ? "The replica set" : `Slot ${slot}`} has no primary at the moment`;
   return isLost ? `${text}. ${CLUSTER_LOST}` : text;
 }
 

@@ -8,11 +8,11 @@
 import type { TopologySet } from "../cluster/topology.ts";
 
 export const LOST_READ_REPLY = Buffer.from(
-  "-UNKNOWN two writers were lost while they had this read, so it is not repeated: look at their logs before you send it again\r\n",
+  "-UNKNOWN two primaries were lost while they had this read, so it is not repeated: look at their logs before you send it again\r\n",
 );
 /** Not TRYAGAIN: clients would carry the write to the next writers themselves. */
 export const LOST_WRITE_REPLY = Buffer.from(
-  "-ERR two writers were lost while they had this command, so it is not repeated, and nothing was written: look at their logs before you send it again\r\n",
+  "-ERR two primaries were lost while they had this command, so it is not repeated, and nothing was written: look at their logs before you send it again\r\n",
 );
 
 /** Returns true if both show the same set with the same writer in the same epoch. */

@@ -93,7 +93,7 @@ export class ReplicatedStore {
   /** REQUIRES: not the writer. */
   get replica(): ReplicaLog {
     const { replica } = this.store;
-    assert(replica !== undefined, "the writer takes no frames of others");
+    assert(replica !== undefined, "the primary takes no frames of others");
     return replica;
   }
 

@@ -249,7 +249,7 @@ export class Store {
 
   /** Makes this node the writer. Returns false if it stays a replica, since it waits for a base. REQUIRES: its log begins the epoch. */
   lead(): boolean {
-    assert(this.#replica !== undefined, "a writer that becomes the writer");
+    assert(this.#replica !== undefined, "a primary that becomes the primary");
     this.#parts.pipeline.hold.revoke?.();
     this.#replica.commitDeferred();
     const uncommitted = this.#replica.lead();

@@ -254,7 +254,7 @@ test(
     for (const node of empty) await node.untilLogged("a learner of a set");
     const founders = [next.prepare(), next.prepare()];
     for (const [at, founder] of founders.entries()) {
-      for (const node of empty) expect(node.output).not.toContain("the writer of its replica set");
+      for (const node of empty) expect(node.output).not.toContain("the primary of its replica set");
       await site.restore(...cluster, "--set", `${at + 1}`, "--dir", founder.directory);
       founder.launch();
       await untilArchived([founder]);

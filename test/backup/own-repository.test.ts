@@ -162,7 +162,7 @@ test("a deposed writer adopts nothing", async () => {
   const id = await ensemble.recordedId();
   shared.clear();
   writer.isWriter = false;
-  await expect(writer.archiver.adopt()).rejects.toThrow("still the writer");
+  await expect(writer.archiver.adopt()).rejects.toThrow("still the primary");
   expect([shared.size, await ensemble.recordedId()]).toEqual([0, id]);
 });
 

@@ -21,7 +21,7 @@ const BUGS: readonly BackupBug[] = [
     seed: 7,
     file: "src/backup/archiver/term.ts",
     correct: `    if (!(await this.source.isStillWriter()))
-      throw new Superseded("this node cannot confirm that it is still the writer");
+      throw new Superseded("this node cannot confirm that it is still the primary");
   }
 
   /** Resolves when the frames up to \`index\` are committed and synced. */

@@ -147,9 +147,9 @@ test.each([
 
 test.each([
   [5, 1, undefined],
-  [4, 1, "the writer has changed: try again"],
+  [4, 1, "the primary has changed: try again"],
   // The new writer has the log, and may still lack a base.
-  [5, 2, "the writer has changed: try again"],
+  [5, 2, "the primary has changed: try again"],
 ])(
   "a replica's save at frame 5 ends with frame %d in epoch %d: %s",
   async (frame, epoch, problem) => {

@@ -111,7 +111,7 @@ test("a timeline is of the claim that succeeded", () => {
     line(1100, "claiming epoch 2", 2),
     line(1150, "claiming epoch 3", 3),
     line(1700, "epoch 3: abc has the best log, up to 7", 3),
-    line(1720, "the writer of its replica set", 3),
+    line(1720, "the primary of its replica set", 3),
   ];
   expect(assemble(lines, 1000, 1740)).toEqual({
     ...{ noticeMs: 150, sealMs: 550, startMs: 20, clientMs: 20 },

@@ -33,7 +33,7 @@ const PAUSE_MS = 150;
 const TIME_LIMIT_MS = 30_000;
 const TIMEOUT_MS = 180_000;
 const REFUSAL =
-  /^-(TRYAGAIN|NOREPLICAS|BUSY|MISCONF|EXECABORT|ERR two writers|UNKNOWN two writers) /;
+  /^-(TRYAGAIN|NOREPLICAS|BUSY|MISCONF|EXECABORT|(ERR|UNKNOWN) two (primaries|writers)) /;
 const DAMAGE = /^-.*on the disk is damaged/;
 
 export class GatewayBooks {

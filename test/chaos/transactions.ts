@@ -34,7 +34,7 @@ const SELECT_QUEUES = ["SELECT", `${DATABASES.at(-1)}`];
 const IN_DOUBT = /^-UNKNOWN the (command|write|primary) /;
 /** A request that has lost two writers is answered with an error. */
 const NEVER_TOLD =
-  /^-(?:MOVED|CROSSSLOT|CLUSTERDOWN|READONLY|(?:ERR|UNKNOWN)(?! two writers| data on the disk)) /;
+  /^-(?:MOVED|CROSSSLOT|CLUSTERDOWN|READONLY|(?:ERR|UNKNOWN)(?! two (?:primaries|writers)| data on the disk)) /;
 
 export class Transactions {
   readonly #nodes: readonly LabNode[];

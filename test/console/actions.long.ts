@@ -230,7 +230,7 @@ describe.skipIf(!HAS_CHROMIUM)("the page of actions", () => {
       await own.getByTitle("Plan a handover").first().click();
       await press(own, "Hand over to");
       await shows(own, "has taken over as the primary");
-      await plain.says("is the writer now");
+      await plain.says("is the primary now");
       await look(own, "plain");
       await own.close();
     } finally {

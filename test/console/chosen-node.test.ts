@@ -65,7 +65,7 @@ describe.each(["sharded", "plain"] as const)(
         "1",
       ]);
       expect(await calls.run([`GET ${key}`, "PING"], { nodeId: own().id })).toEqual([
-        errorWith("is not the writer"),
+        errorWith("is not the primary"),
         "PONG",
       ]);
       const other = await calls.run([`GET ${key}`], { nodeId: writer().id, database: 2 });

@@ -75,8 +75,8 @@ describe.skipIf(!HAS_CHROMIUM)("the demo in a browser", () => {
     await untilState(calls, "it writes", ({ load }) => (load?.answered ?? 0) > 500);
     await press("Kill the primary");
     await page.getByText("No answered write was lost.").waitFor();
-    await playground.says(/slots 0-511: \d+ is the writer now/);
-    const successor = /slots 0-511: (\d+) is the writer now/.exec(playground.output)![1];
+    await playground.says(/slots 0-511: \d+ is the primary now/);
+    const successor = /slots 0-511: (\d+) is the primary now/.exec(playground.output)![1];
     const story = `${writer} was killed, and ${successor} took over. The set's writes paused for`;
     await page.getByText(story).waitFor();
     expect(await askAll(writer!, [["PING"]])).toEqual([]);

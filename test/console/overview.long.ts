@@ -68,7 +68,7 @@ describe.skipIf(!HAS_CHROMIUM || whyNoZookeeper() !== "")("the overview of a clu
       .waitFor();
     await stopLoad();
     expect(await attention(page).textContent()).toContain("2 replica sets · 6 nodes");
-    expect(await page.getByRole("cell", { name: "writer", exact: true }).count()).toBe(2);
+    expect(await page.getByRole("cell", { name: "primary", exact: true }).count()).toBe(2);
     expect(await page.getByRole("cell", { name: ZONES[2]!, exact: true }).count()).toBe(2);
     expect(await page.locator("main img").count()).toBe(0);
     await expectAccessible(page);
@@ -123,7 +123,7 @@ describe.skipIf(!HAS_CHROMIUM || whyNoZookeeper() !== "")("the overview of a clu
     await events(page).getByRole("listitem").filter(tookOver).first().waitFor();
     await nodeRow(page, killed.port).getByText("down").waitFor();
     expect(await nodeRow(page, killed.port).locator("td").allTextContents()).not.toContain(
-      "writer",
+      "primary",
     );
     await attention(page).getByText(`127.0.0.1:${killed.port} is down`).waitFor();
     await screenshot(page, "overview-failover");

@@ -285,8 +285,9 @@ describe.skipIf(!HAS_CHROMIUM).each(["sharded", "plain"])("a %s cluster with a s
     await openTab(page, "Command line");
     expect(await replyTo(page, "SET greeting hello")).toBe("OK");
     await page.getByLabel("Node").selectOption(spare.id);
+    expect(await page.getByLabel("Node").textContent()).toContain(" (primary)");
     expect(await replyTo(page, "CONFIG GET port")).toContain(`${processOf(spare).port}`);
-    expect(await replyTo(page, "GET greeting")).toContain("is not the writer");
+    expect(await replyTo(page, "GET greeting")).toContain("is not the primary");
     await screenshot(page, `${mode}-command-line`);
     await expectAccessible(page);
     await expectFitsNarrow(page);

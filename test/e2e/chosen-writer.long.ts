@@ -59,7 +59,7 @@ async function askSentinel(node: ClusterProcess, subcommand: string) {
 }
 
 const timesWriter = ({ output }: ClusterProcess) =>
-  output.split("the writer of its replica set").length - 1;
+  output.split("the primary of its replica set").length - 1;
 
 test(
   "GLIDE writes at every node, while ROLE and the metrics show the actual role",

@@ -60,9 +60,9 @@ describe.skipIf(MISSING !== "")("a plain cluster of two nodes", () => {
     expect(await replica.ask("MSET", ...KEYS.flatMap((key) => [key, key]))).toBe("OK");
     expect(
       (await runTool(["cli", "-p", `${replica.port}`, "-n", "3"], "SET other 1\nslot a\n")).stdout,
-    ).toMatch(new RegExp(`^OK\nslot \\d+ of 1024: writer 127.0.0.1:${writer.port},`));
+    ).toMatch(new RegExp(`^OK\nslot \\d+ of 1024: primary 127.0.0.1:${writer.port},`));
     expect((await tool("cluster status")).stdout).toMatch(
-      /^cluster (ok|degraded): .*, plain mode\n[\s\S]* writer .* 301 /,
+      /^cluster (ok|degraded): .*, plain mode\n[\s\S]* primary .* 301 /,
     );
     expect(await tool("cluster rebalance --yes")).toMatchObject({
       status: 1,

@@ -52,7 +52,7 @@ test("playground: clients go on when a writer is shut down, which comes back wit
     await Promise.all(keys.map((key) => client.set(key, "before")));
     await askAll(writer, [["SHUTDOWN"]]);
     await playground.says(`${writer} has stopped`);
-    await playground.says(/slots 0-511: \d+ is the writer now/);
+    await playground.says(/slots 0-511: \d+ is the primary now/);
     expect(await Promise.all(keys.map((key) => client.get(key)))).toEqual(keys.map(() => "before"));
     await Promise.all(keys.map((key) => client.set(key, "after")));
     playground.child.stdin.write("\n");
@@ -102,7 +102,7 @@ test.skipIf(Bun.which("redis-cli") === null)(
     for (const [, command] of suggested) {
       const { stdout } = await runCommand(["timeout", "20", ...command!.split(" ")]);
       answers.push(stdout.trim());
-      if (command!.endsWith("failover")) await playground.says("is the writer now");
+      if (command!.endsWith("failover")) await playground.says("is the primary now");
     }
     const [, replica] = playground.firstSet;
     expect(answers.slice(0, 2)).toEqual(["OK", "hello"]);
@@ -123,14 +123,14 @@ test.skipIf(Bun.which("redis-cli") === null)(
     const playground = await start("--mode", "plain", ...ports, "--gateway-port", `${port + 6}`);
     expect(playground.output).toContain(`dies: redis://127.0.0.1:${port + 6}\n`);
     expect(await askAll(port + 6, [["INCR", "through the gateway"]])).toEqual([1]);
-    const [, writer, replica] = /all keys +writer (\d+) +replicas (\d+)/.exec(playground.output)!;
+    const [, writer, replica] = /all keys +primary (\d+) +replicas (\d+)/.exec(playground.output)!;
     const sentinels = [3, 4, 5].map((at) => `127.0.0.1:${port + at}`);
     expect(playground.output).toContain(`mymaster: ${sentinels.join(" ")}\n`);
     const answers: string[] = [];
     for (const [, command] of playground.output.matchAll(/^ {2}(redis-cli .+?) {3}/gm)) {
       const { stdout } = await runCommand(["timeout", "20", ...command!.split(" ")]);
       answers.push(stdout.trim());
-      if (command!.endsWith("failover")) await playground.says(`${replica} is the writer now`);
+      if (command!.endsWith("failover")) await playground.says(`${replica} is the primary now`);
     }
     expect(answers.slice(0, 4)).toEqual(["OK", "1\n2", `127.0.0.1\n${writer}`, "OK"]);
     await playground.says(`${replica} has stopped`);

@@ -145,7 +145,7 @@ test.skipIf(MISSING !== "")(
     try {
       const [first, second] = cluster.nodes as [ClusterProcess, ClusterProcess];
       const third = cluster.add();
-      await until("it serves", async () => third.output.includes("the writer of its replica set"));
+      await until("it serves", async () => third.output.includes("the primary of its replica set"));
       const dead = `${await third.ask("CLUSTER", "MYSHARDID")}`;
       // It would ask for its share after a second.
       await third.kill();

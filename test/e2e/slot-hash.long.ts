@@ -121,7 +121,7 @@ describe.skipIf(MISSING !== "")(
       const { output } = await runTool("cli", ...port, "slot", "foo");
       const owner = await cluster.writerOf("foo");
       expect(output).toContain(
-        `slot 761 of 1024 (12182 for clients): writer 127.0.0.1:${owner.port}`,
+        `slot 761 of 1024 (12182 for clients): primary 127.0.0.1:${owner.port}`,
       );
       expect(await runTool("bench", ...port, "-t", "get", "-n", "300", "-c", "2")).toMatchObject({
         status: 0,

@@ -66,7 +66,7 @@ describe.skipIf(MISSING !== "")("the tools and a cluster of two sets with three 
     const { stdout, status: code } = await runTool(["cli", ...portOf(writer), "slot", "user:1000"]);
     const slot = await writer.ask("CLUSTER", "KEYSLOT", "user:1000");
     expect(code).toBe(0);
-    expect(stdout).toStartWith(`slot ${slot} of 1024: writer 127.0.0.1:${writer.port}, replicas `);
+    expect(stdout).toStartWith(`slot ${slot} of 1024: primary 127.0.0.1:${writer.port}, replicas `);
     expect(stdout.match(/127\.0\.0\.1:\d+/g)).toHaveLength(3);
   });
 
@@ -294,11 +294,11 @@ describe.skipIf(MISSING !== "")("the tools and a cluster of two sets with three 
       `127.0.0.1:${writer!["port"]}`,
     ]);
     expect(refused.status).toBe(2);
-    expect(refused.stderr).toContain("is the writer of its set already");
+    expect(refused.stderr).toContain("is the primary of its set already");
     const name = `127.0.0.1:${replica!["port"]}`;
     const done = await runTool(["cluster", "failover", ...entry, name]);
     expect([done.status, done.stderr]).toEqual([0, ""]);
-    expect(done.stdout).toMatch(/^[0-9a-f]{8} \(127\.0\.0\.1:\d+\) is the writer of its set now/);
+    expect(done.stdout).toMatch(/^[0-9a-f]{8} \(127\.0\.0\.1:\d+\) is the primary of its set now/);
     const successor = cluster.nodes.find(({ port }) => port === replica!["port"])!;
     expect(`${await successor.ask("ROLE")}`).toStartWith("master");
     // The node that is asked may be of the other set, and hear of it later.

@@ -57,7 +57,7 @@ describe.skipIf(MISSING !== "")("a cluster of one set with three nodes and a spa
       return !text.includes("starting");
     });
     const { status, text } = await readiness(writer);
-    expect({ status, text }).toEqual({ status: 503, text: expect.stringContaining("no writer") });
+    expect({ status, text }).toEqual({ status: 503, text: expect.stringContaining("no primary") });
 
     replicas[0]!.launch();
     await cluster.untilServing();

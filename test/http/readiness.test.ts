@@ -48,9 +48,9 @@ const NEVER_SERVED = { shortfall: "unheard", unservedMs: Number.POSITIVE_INFINIT
 test.each<[string, Standing, RegExp]>([
   ["a member that is up to date is ready", {}, /^ok/],
   ["a failover does not count", { unservedMs: 3000 }, /^ok/],
-  ["a set without a writer counts after a while", { unservedMs: 11_000 }, /no writer/],
+  ["a set without a writer counts after a while", { unservedMs: 11_000 }, /no primary/],
   ["a replica that has just started says so", { ...NEVER_SERVED, runningMs: 2000 }, /^starting/],
-  ["a replica that never finds a writer says so", NEVER_SERVED, /no writer/],
+  ["a replica that never finds a writer says so", NEVER_SERVED, /no primary/],
   ["a member that is behind is not ready", { shortfall: "behind" }, /catching up/],
   ["a learner that its set needs is not ready", { shortfall: "learner" }, /not a member/],
   ["a member that cannot send long messages is a copy, and stays ready", { isCutOff: true }, /^ok/],

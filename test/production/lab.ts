@@ -202,7 +202,7 @@ export class Lab {
 
   async findPrimary(): Promise<string> {
     const status = await this.run("dkv cluster status --folder dkv-cluster");
-    const [, name] = /(\S+):6379 +writer/.exec(status)!;
+    const [, name] = /(\S+):6379 +primary/.exec(status)!;
     return this.machines.running.find((host) => this.nameOf(host) === name)!;
   }
 

@@ -322,7 +322,7 @@ describe.each([...KINDS])("a plain cluster, with links in %s", (kind) => {
     fixture.cluster.clock.speed = 100;
     fixture.cluster.elect(0, -1);
     expect(await ask(await replica(), "DBSIZE")).toEqual([
-      "-TRYAGAIN The replica set has no writer at the moment\r\n",
+      "-TRYAGAIN The replica set has no primary at the moment\r\n",
     ]);
   });
 

@@ -81,7 +81,7 @@ describe("over links in memory,", () => {
     expect(await underLosses(4, "MULTI", "HLEN KEY", "EXEC")).toEqual(["*1\r\n:0\r\n", 0]);
   });
 
-  const NOT_WRITTEN = /^-ERR two writers .* nothing was written/;
+  const NOT_WRITTEN = /^-ERR two primaries .* nothing was written/;
 
   test.each([
     ["incr", ["INCR KEY"], NOT_WRITTEN],
@@ -89,7 +89,7 @@ describe("over links in memory,", () => {
     ["eval", ["EVAL return(1) 1 KEY"], NOT_WRITTEN],
     ["exec of pfcount, incr", ["MULTI", "PFCOUNT KEY", "INCR KEY", "EXEC"], NOT_WRITTEN],
     ["blpop", ["BLPOP KEY 1"], NOT_WRITTEN],
-    ["pfcount", ["PFCOUNT KEY"], /^-UNKNOWN two writers /],
+    ["pfcount", ["PFCOUNT KEY"], /^-UNKNOWN two primaries /],
   ])(
     "%s is given up and logged once two writers have taken it back",
     async (command, requests, reply) => {

@@ -122,7 +122,7 @@ describe("two sets in the zones aab and bcc", () => {
   test(
     "mend says what is missing, and members refuse to join or leave",
     async () => {
-      const { status, stdout } = await tool("mend", "--keep-writers");
+      const { status, stdout } = await tool("mend", "--keep-primaries");
       expect(stdout).toContain("Start an empty node in a zone other than a and b");
       expect(status).toBe(1);
       const [node] = cluster.nodes as [ClusterProcess];

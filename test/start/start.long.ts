@@ -54,7 +54,7 @@ test("killWriter loses no answered write, and the set's address leads to the nex
     await writes.stop();
   }
   await writes.expectAll(dkv);
-  await expect(dkv.killWriter()).rejects.toThrow("no other node could become the writer");
+  await expect(dkv.killWriter()).rejects.toThrow("no other node could become the primary");
 
   await dkv.stop();
   expect(dkv.nodes.filter((node) => isRunning(node.pid) || existsSync(node.directory))).toEqual([]);

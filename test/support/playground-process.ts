@@ -12,7 +12,7 @@ export class PlaygroundProcess extends FollowedProcess {
 
   /** Writer and replicas of the first slots, as printed at the start. */
   get firstSet(): string[] {
-    return /slots 0-511 +writer (\d+) +replicas (\d+) (\d+)/.exec(this.output)!.slice(1);
+    return /slots 0-511 +primary (\d+) +replicas (\d+) (\d+)/.exec(this.output)!.slice(1);
   }
 
   /** Starts one on free ports. `nodeCount` is the number of nodes that `args` ask for. */
@@ -31,7 +31,7 @@ export class PlaygroundProcess extends FollowedProcess {
 
   /** The ports of the writers, as printed at the start. */
   get writers(): number[] {
-    return [...this.output.matchAll(/ writer (\d+) +replicas/g)].map(([, port]) => Number(port));
+    return [...this.output.matchAll(/ primary (\d+) +replicas/g)].map(([, port]) => Number(port));
   }
 
   get page(): URL {

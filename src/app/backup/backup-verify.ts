@@ -35,7 +35,7 @@ import type { BackupFlags, BackupOutcome, BackupRun } from "./backup-run.ts";
 /** The report for people names so many objects; JSON has all. */
 const PROBLEMS_SHOWN_MAX = 50;
 const DAMAGE_ADVICE =
-  "Moments that need these objects cannot be restored. Put back copies of them. Without copies, run this command with --remove-damaged, so that no new base shares a damaged piece, and send BGSAVE BASE to the writers.";
+  "Moments that need these objects cannot be restored. Put back copies of them. Without copies, run this command with --remove-damaged, so that no new base shares a damaged piece, and send BGSAVE BASE to the primaries.";
 
 export interface VerifyFlags extends BackupFlags {
   readonly quick: boolean;
@@ -201,7 +201,7 @@ function report(findings: Findings, verdict: string): BackupOutcome {
     whole: verdict,
     incomplete: findings.isDisputed
       ? DISPUTED
-      : "the backup cannot be restored yet: check backup-to on all nodes, and send BGSAVE to the writers",
+      : "the backup cannot be restored yet: check backup-to on all nodes, and send BGSAVE to the primaries",
     damaged: `the backup is damaged. ${DAMAGE_ADVICE}`,
   };
   const hidden = problems.length - PROBLEMS_SHOWN_MAX;

@@ -17,8 +17,8 @@ const ASK_MS = 2000;
 const SAVE_POLL_MS = 100;
 /** A handover or a failover is over by then. */
 const SILENCE_MS_MAX = 30_000;
-const NO_WRITER = "the writer of this replica set does not answer: see dkv cluster status";
-const NOT_ARCHIVING = "the writer of this replica set has no backup-to: give it to every node";
+const NO_WRITER = "the primary of this replica set does not answer: see dkv cluster status";
+const NOT_ARCHIVING = "the primary of this replica set has no backup-to: give it to every node";
 const STOPPING = "the server stops";
 const BGSAVE_WORDS = { log: "SCHEDULE", base: "BASE", adopt: "ADOPT" };
 
@@ -166,7 +166,7 @@ export class BackupWatch implements BackupControl {
       const isArchived = Number(this.#told.get("backup_archived_frame")) >= index;
       // Another writer was not asked: it may have sent the log, and still lack a base.
       const isSaved = isArchived && this.#set?.epoch === epoch;
-      const problem = isSaved ? undefined : "the writer has changed: try again";
+      const problem = isSaved ? undefined : "the primary has changed: try again";
       return this.#writersError() || problem;
     }
     return STOPPING;

@@ -82,7 +82,7 @@ const OTHER_SHAPE =
 const GROWING =
   "its replica set began with one directory and has not reached its write quorum: an answered write can be lost with that directory. Start the other nodes with empty directories";
 const SERVES_STALE =
-  "replica-serve-stale-data is yes: a replica that does not hear its writer answers READONLY connections with old data, and client libraries send READONLY unasked. Remove the directive, or add replica-reads confirmed";
+  "replica-serve-stale-data is yes: a replica that does not hear its primary answers READONLY connections with old data, and client libraries send READONLY unasked. Remove the directive, or add replica-reads confirmed";
 const LEFT =
   "has left its replica set by CLUSTER LEAVE: it removes its data and restarts as a spare";
 const CANNOT_REOPEN = "cannot open its damaged data again: restarting. Check this node's disk";
@@ -525,7 +525,7 @@ export class ClusterServer implements RunningNode {
   }
 
   #onServe(epoch: number): void {
-    this.#log.info({ epoch }, "the writer of its replica set");
+    this.#log.info({ epoch }, "the primary of its replica set");
     this.#sentinel?.onServe();
     this.#parts.clock.immediate(() => this.#server?.context.following?.look());
   }
@@ -547,7 +547,7 @@ export class ClusterServer implements RunningNode {
     } else if (writeQuorum === 1) {
       this.#log.warn(
         { replicationFactor, writeQuorum },
-        "a write that was answered can be lost with its writer, and a failed writer is not replaced automatically",
+        "a write that was answered can be lost with its primary, and a failed primary is not replaced automatically",
       );
     }
   }

@@ -68,7 +68,7 @@ export class FullDiskHandover {
     if (successor === undefined || this.#isStopped) return;
     logger.warn(
       { successor },
-      "the disk is nearly full: another node that has room becomes the writer",
+      "the disk is nearly full: another node that has room becomes the primary",
     );
     await node.handOver(successor);
   }

@@ -171,12 +171,12 @@ export class Demo {
   #whyNoKill({ writer, replicas, writeQuorum }: TopologySet): string | undefined {
     const { runningPorts } = this.#parts.playground;
     if (writer === undefined || !runningPorts.includes(writer.port))
-      return "The set has no writer now.";
+      return "The set has no primary now.";
     if (replicas.length < writeQuorum)
-      return "The set is too small to replace its writer: start the playground with --nodes 3.";
+      return "The set is too small to replace its primary: start the playground with --nodes 3.";
     const running = replicas.filter(({ port }) => runningPorts.includes(port));
     if (running.length < writeQuorum)
-      return `The set needs ${writeQuorum} other nodes to replace its writer: start the stopped ones first.`;
+      return `The set needs ${writeQuorum} other nodes to replace its primary: start the stopped ones first.`;
     if (running.filter(({ health }) => health === "online").length < writeQuorum)
       return "A node of the set is catching up: wait a moment.";
     return undefined;

@@ -189,7 +189,7 @@ class Run {
     if (this.#page === undefined)
       return ["", "There is no page, since its ports are taken: choose one with --http-port."];
     const address = this.#styled("bold", `http://${PLAYGROUND_HOST}:${this.#page.port}/console/`);
-    return ["", `Watch it, start a demo load and kill a writer at ${address}`];
+    return ["", `Watch it, start a demo load and kill a primary at ${address}`];
   }
 
   #stop(): void {
@@ -205,7 +205,7 @@ class Run {
   #onWriter(set: TopologySet): void {
     this.#demo.onWriter(set);
     if (this.#playground.isStopping) return;
-    this.#say(`${this.#nameOf(set)}: ${set.writer!.port} is the writer now`);
+    this.#say(`${this.#nameOf(set)}: ${set.writer!.port} is the primary now`);
   }
 
   #nameOf(set: TopologySet): string {
@@ -229,7 +229,7 @@ class Run {
     const ordered = topology.sets.toSorted((a, b) => firstSlot(a) - firstSlot(b));
     const rows = ordered.map((set) => {
       const replicas = set.replicas.map(({ port }) => `${port}`).join(" ");
-      return `  ${this.#nameOf(set).padEnd(16)} writer ${bold(`${set.writer!.port}`)}   replicas ${replicas}`;
+      return `  ${this.#nameOf(set).padEnd(16)} primary ${bold(`${set.writer!.port}`)}   replicas ${replicas}`;
     });
     const isPlain = mode === "plain";
     const suggested = (isPlain ? plainSuggestions : shardedSuggestions)(ordered, this.#shape);
@@ -253,7 +253,7 @@ class Run {
         "",
         ...tries,
         "",
-        "New writers and stopped nodes are shown here. Enter restarts nodes that were shut down, Ctrl-C ends all.",
+        "New primaries and stopped nodes are shown here. Enter restarts nodes that were shut down, Ctrl-C ends all.",
         "",
         "",
       ].join("\n"),
@@ -290,7 +290,7 @@ function failoverSuggestions(set: TopologySet, shape: PlaygroundShape): Suggesti
   const replica = set.replicas[0]?.port;
   if (replica === undefined) return [];
   return [
-    [`redis-cli -p ${replica} cluster failover`, `${replica} becomes the writer of its set`],
+    [`redis-cli -p ${replica} cluster failover`, `${replica} becomes the primary of its set`],
     [`redis-cli -p ${set.writer!.port} info replication`, "roles, and how far the replicas are"],
     [
       `redis-cli -p ${replica} shutdown`,
@@ -304,7 +304,7 @@ function plainSuggestions([set]: readonly TopologySet[], shape: PlaygroundShape)
   const { port, nodesPerSet, sentinelPort } = shape;
   const bySentinel: Suggestion = [
     `redis-cli -p ${sentinelPort} sentinel get-master-addr-by-name mymaster`,
-    "the writer's address",
+    "the primary's address",
   ];
   return [
     [`redis-cli -p ${port} -n 1 mset a 1 b 2`, "any keys in one command, in any database"],
@@ -428,7 +428,7 @@ function shapeProblem(shape: PlaygroundShape): string | undefined {
   const { mode, port, sets, nodesPerSet, sentinelPort } = shape;
   if (mode === "plain" && sets > 1) return "a plain cluster has one replica set: remove --sets";
   if (mode === "sharded" && sentinelPort !== 0)
-    return "Sentinel names the writer of a plain cluster: add --mode plain";
+    return "Sentinel names the primary of a plain cluster: add --mode plain";
   const count = sets * nodesPerSet;
   if (count > NODES_MAX) return `${count} nodes in one process are too many: at most ${NODES_MAX}`;
   if (port + count - 1 + PEER_PORT_OFFSET > PORT_MAX) return `no ${count} ports from ${port} on`;

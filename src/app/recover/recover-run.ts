@@ -330,7 +330,7 @@ class RecoveryRun {
         if (picture === undefined) continue;
         if (!isSettled(picture)) {
           const led = picture.sets.filter((set) => servesAsWriter(writerOf(set)?.info));
-          this.#progress(`${led.length} of ${picture.sets.length} replica sets have a writer.`);
+          this.#progress(`${led.length} of ${picture.sets.length} replica sets have a primary.`);
           continue;
         }
         this.#say(`${headline(picture, this.#style)}\n`);

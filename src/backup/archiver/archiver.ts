@@ -174,7 +174,7 @@ export class Archiver {
   #request(work: (schedule: Schedule) => Promise<void>): Promise<void> {
     const schedule = this.#running?.schedule;
     if (schedule !== undefined) return work(schedule);
-    return Promise.reject(new Error("this node does not archive: ask the writer of its set"));
+    return Promise.reject(new Error("this node does not archive: ask the primary of its set"));
   }
 
   #within(limitMs: number, work: Promise<void>): Promise<void> {

@@ -121,7 +121,7 @@ export class Term {
   async confirm(): Promise<void> {
     this.check();
     if (!(await this.source.isStillWriter()))
-      throw new Superseded("this node cannot confirm that it is still the writer");
+      throw new Superseded("this node cannot confirm that it is still the primary");
   }
 
   /** Resolves when the frames up to `index` are committed and synced. */

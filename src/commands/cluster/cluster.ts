@@ -208,7 +208,7 @@ function failoverAnyway({ store, request, reply }: CommandContext, cluster: Clus
   const isForced = request.count === 3 && isWord(request, 2, "force");
   reply.error(
     isForced
-      ? "ERR FORCE is not supported: a writer that fails is replaced by itself, without losing a write"
+      ? "ERR FORCE is not supported: a primary that fails is replaced by itself, without losing a write"
       : SYNTAX_ERROR,
   );
 }

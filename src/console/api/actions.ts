@@ -105,7 +105,7 @@ async function planHandover(call: ConsoleCall, nodeId: string): Promise<Handover
     command: ["CLUSTER", "FAILOVER"],
     set,
     successor,
-    lag: frames === undefined ? (errorOf(info) ?? "no writer reports it") : Number(frames),
+    lag: frames === undefined ? (errorOf(info) ?? "no primary reports it") : Number(frames),
   };
 }
 

@@ -164,7 +164,7 @@ function registerHealing({ gauge }: SeriesRegistrar): void {
     });
   add(
     "dkv_replication_members_lacking",
-    "Members that the writer's replica set lacks.",
+    "Members that the primary's replica set lacks.",
     ({ lackingCount }) => lackingCount,
   );
   add(
@@ -219,7 +219,7 @@ function registerReplication({ gauge }: SeriesRegistrar): void {
   );
   gauge(
     "dkv_replication_is_writer",
-    "1 if this node is the writer of its replica set.",
+    "1 if this node is the primary of its replica set.",
     [],
     ({ replication }) =>
       replication === undefined ? [] : [{ value: replication.isServing ? 1 : 0 }],
@@ -258,13 +258,13 @@ function registerReplication({ gauge }: SeriesRegistrar): void {
   );
   gauge(
     "dkv_replication_lag_frames",
-    "Frames of the writer that are not durable at the node yet.",
+    "Frames of the primary that are not durable at the node yet.",
     REPLICA_LABELS,
     ofReplicas((lastIndex, durable) => Math.max(0, lastIndex - durable)),
   );
   gauge(
     "dkv_replication_heard_seconds",
-    "Seconds since the writer last heard the node; -1 if never.",
+    "Seconds since the primary last heard the node; -1 if never.",
     REPLICA_LABELS,
     ofReplicas((_lastIndex, _durable, heardMsAgo) => (heardMsAgo < 0 ? -1 : heardMsAgo / 1000)),
   );

@@ -184,7 +184,7 @@ function registerReplication({ gauge }: SeriesRegistrar): void {
   );
   gauge(
     "redis_slave_info",
-    "Writer of this replica, as labels.",
+    "Primary of this replica, as labels.",
     [...MASTER_LABELS, "read_only"],
     (scrape) =>
       ofMaster("slave_read_only")(scrape).map(({ labels, value }) => ({
@@ -196,12 +196,12 @@ function registerReplication({ gauge }: SeriesRegistrar): void {
     [
       "redis_master_link_up",
       "master_link_status",
-      "Whether the replica is connected to its writer.",
+      "Whether the replica is connected to its primary.",
     ],
     [
       "redis_master_last_io_seconds_ago",
       "master_last_io_seconds_ago",
-      "Seconds since the writer was last heard.",
+      "Seconds since the primary was last heard.",
     ],
     [
       "redis_master_sync_in_progress",

@@ -180,7 +180,7 @@ class SnapshotExport {
       : await others.writerIndex();
     if (typeof index === "number") return index;
     throw new ExportError(
-      "no writer confirms that this node has all writes: try again, or stop the node and run dkv export",
+      "no primary confirms that this node has all writes: try again, or stop the node and run dkv export",
     );
   }
 
@@ -195,7 +195,7 @@ class SnapshotExport {
     };
     do {
       if (!(await waitWhileWanted(clock, this.#receiver, isReady, CATCH_UP_MS_MAX)))
-        throw new ExportError("this node is behind its writer, or busy: try again");
+        throw new ExportError("this node is behind its primary, or busy: try again");
     } while (!isReady());
     server.store.housekeeping.disk.holdSnapshot(() => {
       this.#givingWay.abort(new ExportError(GIVES_WAY));

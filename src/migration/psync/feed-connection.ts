@@ -84,7 +84,7 @@ export class FeedConnection {
   async readable(): Promise<void> {
     while (this.#at === this.#chunk.length) {
       const chunk = await this.#connection.read();
-      if (chunk === undefined) throw new Error("the connection to the writer has ended");
+      if (chunk === undefined) throw new Error("the connection to the primary has ended");
       this.#chunk = chunk;
       this.#at = 0;
     }

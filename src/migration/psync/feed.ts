@@ -288,7 +288,7 @@ export class Feed {
     const setId = await this.#ask(connection, ["CLUSTER", "MYSHARDID"]);
     this.#setId ??= setId;
     if (setId !== this.#setId)
-      throw new Error("the writer's address is of another replica set now");
+      throw new Error("the primary's address is of another replica set now");
   }
 
   /** For a connection that reconnect() cannot end. A writer that is stopped accepts it, and says nothing. */
@@ -338,7 +338,7 @@ export class Feed {
     for (;;) {
       await connection.readable();
       // Without a batch, the reply is the error with which a server closes a connection.
-      if (this.#units.length === 0) throw new Error("the writer has closed the connection");
+      if (this.#units.length === 0) throw new Error("the primary has closed the connection");
       const { batch } = this.#units[0]!;
       const errors = await connection.readOutcome(batch, this.#skips !== undefined);
       this.#skips?.countErrors(batch, errors);

@@ -9,7 +9,7 @@ import type { RoutedClient } from "../client-routing.ts";
 /** Of the account's pool. A single write may be longer. */
 const WINDOW_SHARE = 0.5;
 const STILL_MS = 250;
-const NO_WRITER = "TRYAGAIN The replica set has no writer at the moment";
+const NO_WRITER = "TRYAGAIN The replica set has no primary at the moment";
 
 interface SetWindow {
   bytes: number;

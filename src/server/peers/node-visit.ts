@@ -132,7 +132,7 @@ export class NodeVisit {
     const needsWriter = spec !== undefined && spec.effect !== "none";
     return errorReply(
       needsWriter
-        ? `TRYAGAIN ${node} is not the writer of these keys, or cannot be reached: choose their writer, or no node`
+        ? `TRYAGAIN ${node} is not the primary of these keys, or cannot be reached: choose their primary, or no node`
         : `TRYAGAIN ${node} cannot be reached, or takes no commands of other nodes now: see that it runs`,
     );
   }

@@ -26,11 +26,11 @@ const REPLACED_PASSWORD =
 const HELP = [
   "SENTINEL <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
   "CKQUORUM <master-name>",
-  "    Check if enough nodes are reachable to write and to elect a writer.",
+  "    Check if enough nodes are reachable to write and to elect a primary.",
   "GET-MASTER-ADDR-BY-NAME <master-name>",
   "    Return the ip and port number of the master with that name.",
   "FAILOVER <master-name>",
-  "    Hand the writer's role over to a replica, without losing a write.",
+  "    Hand the primary's role over to a replica, without losing a write.",
   "MASTER <master-name>",
   "    Show the state and info of the specified master.",
   "MASTERS",
@@ -180,7 +180,7 @@ async function failOver(context: SentinelContext, set: MonitoredSet): Promise<vo
 }
 
 function refused([name, arity]: [string, number]): [string, SentinelCommand] {
-  const text = `ERR SENTINEL ${name.toUpperCase()} is not supported: this port only shows the cluster, whose nodes join and elect their writer by themselves. Use the directives of the nodes, or dkv cluster`;
+  const text = `ERR SENTINEL ${name.toUpperCase()} is not supported: this port only shows the cluster, whose nodes join and elect their primary by themselves. Use the directives of the nodes, or dkv cluster`;
   return [`sentinel|${name}`, { arity, run: ({ reply }) => reply.error(text) }];
 }
 

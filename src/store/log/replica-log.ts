@@ -39,7 +39,7 @@ import type { UnreadBase } from "./unread-base.ts";
 /** Applied frames are removed from the front of the queue in batches of this size. */
 const TRIM_FRAMES = 1024;
 const FALLS_BEHIND = new Refusal(
-  "TRYAGAIN the replica has no memory for the writes that wait for this command: send it to the writer",
+  "TRYAGAIN the replica has no memory for the writes that wait for this command: send it to the primary",
 );
 
 function pendingOf({ segment, end, fields }: ReplayedFrame): PendingFrame {
@@ -296,7 +296,7 @@ export class ReplicaLog implements AppendEffects {
   /** Makes this node a replica again. REQUIRES: all of the log is committed and indexed. */
   follow(): void {
     const log = this.#log!;
-    assert(this.#unadopted.length === 0, "a writer's segments are adopted");
+    assert(this.#unadopted.length === 0, "a primary's segments are adopted");
     this.#waiting.length = 0;
     this.#next = 0;
     const { openIndex, openFrameStart: end, nextSequence } = log;

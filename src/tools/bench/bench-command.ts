@@ -1,7 +1,7 @@
 /** `bench`: a quick measure of what a server or cluster answers. For comparisons with figures to quote: docs/performance.md. */
 import { Command, InvalidArgumentError } from "commander";
 import { SLOT_COUNT, slotOf } from "../../base/slots/slot.ts";
-import { countText } from "../../base/text/figures.ts";
+import { counted, countText } from "../../base/text/figures.ts";
 import { askMap, askSlotHash } from "../client/cluster-map.ts";
 import {
   addConnectionOptions,
@@ -197,7 +197,7 @@ function resultTable(
   style: ReturnType<typeof styleFor>,
 ): string {
   const { clients, pipeline, dataSize, keyspace } = flags;
-  const head = `${clients} clients, pipeline ${pipeline}, values of ${dataSize} B, ${countText(keyspace)} keys, ${writers} writer${writers === 1 ? "" : "s"}`;
+  const head = `${clients} clients, pipeline ${pipeline}, values of ${dataSize} B, ${countText(keyspace)} keys, ${counted(writers, "primary", "primaries")}`;
   const heads = ["TEST", ">COMMANDS/S", ">P50 MS", ">P99 MS", ">P99.9 MS", ">MAX MS", ">ERRORS"];
   const rows = results.map(({ name, requests, seconds, latency, errors }) => [
     name,

@@ -36,7 +36,7 @@ export async function slotReport(client: FollowingClient, key: Uint8Array): Prom
   const where = `slot ${slot} of ${SLOT_COUNT}${hash === "crc16" ? ` (${keySlot} for clients)` : ""}`;
   if (reply instanceof Error) return where;
   const owner = ownerOf(slot, reply);
-  if (owner === undefined) return `${where}: no writer serves it now`;
+  if (owner === undefined) return `${where}: no primary serves it now`;
   const copies = owner.replicas.length === 0 ? "none" : owner.replicas.join(", ");
-  return `${where}: writer ${owner.writer}, replicas ${copies}`;
+  return `${where}: primary ${owner.writer}, replicas ${copies}`;
 }

@@ -3,6 +3,7 @@
  * otherwise they are told what there is to choose from.
  */
 
+import { roleName } from "../../base/text/role-name.ts";
 import { formatAddress } from "../client/resp-client.ts";
 import { ToolError } from "../tool-error.ts";
 import {
@@ -45,7 +46,7 @@ export function isNode(node: AskedNode, name: string): boolean {
 }
 
 function nodeLine(node: NodePicture): string {
-  return `  ${shortId(node.id)}  ${formatAddress(node)}  ${node.role}`;
+  return `  ${shortId(node.id)}  ${formatAddress(node)}  ${roleName(node.role)}`;
 }
 
 function setLine(set: SetPicture): string {

@@ -76,7 +76,7 @@ function scrubText(node: NodePicture): string {
 }
 
 function roleText({ role, kind }: NodePicture, style: Style): string {
-  if (role === "writer") return style.strong("writer");
+  if (role === "writer") return style.strong("primary");
   return kind === "learner" ? style.warn("learner") : "replica";
 }
 
@@ -225,7 +225,7 @@ export function nodesTable({ sets }: ClusterPicture, style: Style): string {
 
 /** Runs of slots in their order, and who has them. */
 export function slotsTable({ sets }: ClusterPicture, style: Style): string {
-  const heads = [">FIRST", ">LAST", ">COUNT", "SET", "WRITER", "REPLICAS"];
+  const heads = [">FIRST", ">LAST", ">COUNT", "SET", "PRIMARY", "REPLICAS"];
   const runs = sets.flatMap((set) => set.slots.map((span) => ({ set, span })));
   const rows = runs
     .toSorted((a, b) => a.span.start - b.span.start)

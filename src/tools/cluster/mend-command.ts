@@ -5,7 +5,7 @@
  * run that is interrupted, or two at once, endanger no write. Each step is planned again from the cluster as it is then.
  */
 
-import type { Command } from "commander";
+import { type Command, Option } from "commander";
 import { sleep } from "../../base/clock.ts";
 import { domainName } from "../../base/placement/failure-domains.ts";
 import type { ReportedLayout, ReportedPlace } from "../../base/reports/layout-report.ts";
@@ -32,7 +32,7 @@ interface MendFlags extends ConnectionFlags {
   readonly dryRun?: boolean;
   readonly yes?: boolean;
   readonly json?: boolean;
-  readonly keepWriters?: boolean;
+  readonly keepPrimaries?: boolean;
   readonly timeout: number;
 }
 
@@ -54,7 +54,8 @@ export function addMendCommand(
     )
     .option("-n, --dry-run", "print the plan, and do nothing")
     .option("-y, --yes", "do not ask")
-    .option("--keep-writers", "do not spread the primaries over zones and machines")
+    .option("--keep-primaries", "do not spread the primaries over zones and machines")
+    .addOption(new Option("--keep-writers").implies({ keepPrimaries: true }).hideHelp())
     .option(
       "-t, --timeout <seconds>",
       "to wait for a step that makes no progress",
@@ -74,7 +75,7 @@ Exit status: 0 no set is at risk (with --dry-run: none would be), 1 some stay so
 
 Examples:
   ${command} cluster mend -p 7000 --dry-run
-  ${command} cluster mend -p 7000 --yes --keep-writers`,
+  ${command} cluster mend -p 7000 --yes --keep-primaries`,
     );
   mend.action(async () => {
     const flags = mend.opts<MendFlags>();
@@ -91,7 +92,7 @@ function placeText(node: ReportedPlace): string {
 function stepText(step: MendStep): string {
   const head = `set ${shortId(step.setId)}: ${placeText(step.node)}`;
   if (step.kind === "release") return `${head} removes its copy and restarts as a spare`;
-  const verb = step.kind === "swap" ? "replaces" : "takes the writer role from";
+  const verb = step.kind === "swap" ? "replaces" : "takes the primary role from";
   return `${head} ${verb} ${placeText(step.from)}`;
 }
 
@@ -210,7 +211,7 @@ class MendRun {
         if (mark !== last.mark) last = { mark, atMs: clock.monotonicMs() };
         if (this.#isInterrupted || clock.monotonicMs() - last.atMs > timeout * 1000)
           throw new ToolError(`${title} has not ended: ${stepText(step)}`, {
-            hint: `See the log of ${formatAddress(step.node)}, and of the set's writer. ${CONTINUE}`,
+            hint: `See the log of ${formatAddress(step.node)}, and of the set's primary. ${CONTINUE}`,
             exitCode: EXIT_FAILED,
           });
         if (json !== true) line.show(doneBytes, totalBytes, () => text);
@@ -253,7 +254,7 @@ class MendRun {
     );
     return {
       spareIds: spares.filter((_, at) => problems[at] === undefined).map(({ id }) => id),
-      keepsWriters: this.#flags.keepWriters === true,
+      keepsWriters: this.#flags.keepPrimaries === true,
     };
   }
 

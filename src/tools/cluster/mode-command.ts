@@ -85,8 +85,8 @@ function obstaclesText({ crossSlotCommands, otherDatabaseCommands }: Obstacles):
 function whyUncounted({ sets: [set] }: ClusterPicture): string | undefined {
   if (set === undefined || writerOf(set)?.isReachable === true) return undefined;
   const problem = writerOf(set)?.problem;
-  if (problem !== undefined) return `the writer refuses its counts: ${problem}`;
-  return "the writer did not answer, so its counts are missing";
+  if (problem !== undefined) return `the primary refuses its counts: ${problem}`;
+  return "the primary did not answer, so its counts are missing";
 }
 
 function refuseObstacles(picture: ClusterPicture, obstacles: Obstacles): void {

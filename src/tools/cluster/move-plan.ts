@@ -64,7 +64,7 @@ function writerAddress({ sets }: ClusterPicture, id: string): string {
 }
 
 export function planTable(plan: Plan, picture: ClusterPicture, style: Style): string {
-  const heads = ["FROM", "WRITER", "TO", "WRITER", ">COUNT", "SLOTS"];
+  const heads = ["FROM", "PRIMARY", "TO", "PRIMARY", ">COUNT", "SLOTS"];
   const rows = plan.map(({ source, destination, slots }) => [
     ...[shortId(source), writerAddress(picture, source)],
     ...[shortId(destination), writerAddress(picture, destination)],

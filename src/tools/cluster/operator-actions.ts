@@ -36,8 +36,8 @@ export async function failOver(
   if (node.role === "writer") {
     const set = picture.sets.find(({ nodes }) => nodes.includes(node))!;
     const replicas = set.nodes.filter((each) => each !== node).map((each) => `  ${nodeName(each)}`);
-    throw new ToolError(`${nodeName(node)} is the writer of its set already`, {
-      hint: `Name the replica that is to be the writer:\n${replicas.join("\n")}`,
+    throw new ToolError(`${nodeName(node)} is the primary of its set already`, {
+      hint: `Name the replica that is to be the primary:\n${replicas.join("\n")}`,
     });
   }
   const client = await poller.clientOf(node);
@@ -48,7 +48,7 @@ export async function failOver(
   const leftMs = () => Math.max(1, timeoutMs - (clock.monotonicMs() - startMs));
   while (!(await isWriter(poller, node, leftMs()))) {
     if (clock.monotonicMs() - startMs > timeoutMs) {
-      throw new ToolError(`${nodeName(node)} is not the writer after ${timeoutMs / 1000} s`, {
+      throw new ToolError(`${nodeName(node)} is not the primary after ${timeoutMs / 1000} s`, {
         hint: "It may still become so: look with `cluster status`. A replica that lags far behind does not take over.",
         exitCode: EXIT_FAILED,
       });
@@ -56,7 +56,7 @@ export async function failOver(
     await pause(clock);
   }
   const took = Math.round(clock.monotonicMs() - startMs);
-  return `${nodeName(node)} is the writer of its set now (${took} ms)\n`;
+  return `${nodeName(node)} is the primary of its set now (${took} ms)\n`;
 }
 
 function pause(clock: Clock): Promise<void> {

@@ -29,9 +29,9 @@ export function adviceFor(layout: ReportedLayout, risk: SetRisk): string {
 function remedyFor(layout: ReportedLayout, set: ReportedCopies, kind: DomainKind): string {
   if (set.isDraining) return "It is being drained: wait for that to end";
   if (!isWhole(layout, set))
-    return "It lacks a member or its writer: start its missing nodes, or a spare, which joins by itself";
+    return "It lacks a member or its primary: start its missing nodes, or a spare, which joins by itself";
   const writer = layout.nodes.get(set.writer!)!;
-  if (!canMend(writer)) return `Its writer runs dkv ${writer.version}: upgrade its nodes`;
+  if (!canMend(writer)) return `Its primary runs dkv ${writer.version}: upgrade its nodes`;
   const places = set.members.flatMap(({ nodeId }) => layout.nodes.get(nodeId) ?? []);
   const domains = domainsOf(places, kind);
   const most = Math.max(...domains.map(({ length }) => length));

@@ -19,7 +19,8 @@ const REFUSALS = [
 const GIVEN_UP = /^Too many Cluster redirections\. Last error: (?:ReplyError: )?/;
 
 export function isRefusal(message: string): boolean {
-  if (message.startsWith("ERR two writers ")) return true;
+  // In a rolling upgrade, nodes of 0.14.0 say "writers".
+  if (/^ERR two (primaries|writers) /.test(message)) return true;
   const [word] = message.replace(GIVEN_UP, "").split(" ", 1);
   return REFUSALS.includes(word!);
 }

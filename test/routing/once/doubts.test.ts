@@ -245,7 +245,7 @@ test("a write is not sent to a third writer", async () => {
     cluster.elect(0, 0);
     startEpoch(writer);
   };
-  expect((await ask(client, "INCR n"))[0]).toStartWith("-ERR two writers were lost");
+  expect((await ask(client, "INCR n"))[0]).toStartWith("-ERR two primaries were lost");
   expect(await ask(direct, "GET n")).toEqual([NIL]);
 });
 

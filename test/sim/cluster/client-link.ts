@@ -57,7 +57,7 @@ export interface LinkKind {
 export const CONNECTION_END = "the end of its connection";
 const UNKNOWN: Reply = { outcome: "unknown", value: null, movedTo: undefined, node: undefined };
 const REFUSALS =
-  /^-(MOVED|TRYAGAIN|CLUSTERDOWN|NOREPLICAS|MISCONF|CROSSSLOT|EXECABORT|OOM|READONLY|ERR two writers|ERR the transaction is larger than|ERR a node of the cluster runs|ERR a member of a sorted set has) /;
+  /^-(MOVED|TRYAGAIN|CLUSTERDOWN|NOREPLICAS|MISCONF|CROSSSLOT|EXECABORT|OOM|READONLY|ERR two primaries|ERR the transaction is larger than|ERR a node of the cluster runs|ERR a member of a sorted set has) /;
 
 export class ClientLink {
   readonly server: string;

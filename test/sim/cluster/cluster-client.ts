@@ -113,7 +113,7 @@ function neverIfPlain({ endsInDoubt, hasFeed }: ClientOptions): RegExp {
   const errors = ["MOVED ", "CROSSSLOT ", "CLUSTERDOWN "];
   if (!hasFeed) errors.push("READONLY ");
   // A read that has lost two writers is still answered UNKNOWN.
-  if (endsInDoubt) errors.push("UNKNOWN (?!two writers)");
+  if (endsInDoubt) errors.push("UNKNOWN (?!two primaries)");
   return new RegExp(`^-(${errors.join("|")})`);
 }
 

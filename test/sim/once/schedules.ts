@@ -205,7 +205,7 @@ function secondWriterDiesAtQuestion(stage: Stage, moment: Moment): void {
 
 /** A write that two writers have lost is refused, since it may be the cause. */
 function finishAfterTwoLosses(scene: Scene, moment: Moment): void {
-  const mayFail = ({ text }: Reply) => moment === "lost" && text?.startsWith("-ERR two writers");
+  const mayFail = ({ text }: Reply) => moment === "lost" && text?.startsWith("-ERR two primaries");
   allDone(scene.replies().filter((reply) => !mayFail(reply)));
   scene.audit();
 }

@@ -89,7 +89,7 @@ test("older nodes are asked nothing that they cannot do", () => {
   const { steps, outcome } = planOf(clusterOf(["aab+c"], "c", { a0: old }));
   expect(steps).toEqual([]);
   expect(adviceOf(outcome)).toEqual([
-    expect.stringContaining("Its writer runs dkv 0.3.0: upgrade"),
+    expect.stringContaining("Its primary runs dkv 0.3.0: upgrade"),
   ]);
   expect(planOf(clusterOf(["aab"], "c", { a1: old })).steps.map(textOf)).toEqual([
     "swap c3 for a1",

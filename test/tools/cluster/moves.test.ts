@@ -107,7 +107,7 @@ describe("names", () => {
     const { problem, hint } = problemOf(() => findNode(START, "9907"));
     expect(problem).toBe("9907 may be any of 3 nodes");
     expect(hint.split("\n").slice(1)).toEqual([
-      ...["  99070ab0  127.0.0.1:7000  writer", "  99071ab0  127.0.0.1:7001  replica"],
+      ...["  99070ab0  127.0.0.1:7000  primary", "  99071ab0  127.0.0.1:7001  replica"],
       "  99072ab0  127.0.0.1:7002  replica",
     ]);
     const twins = pictureOf(START.sets[0]!, { ...START.sets[1]!, id: idOf("9907ffff") });
@@ -309,7 +309,7 @@ const moved = (slots: string, info = movesInfo(0)) => {
 const range = (start: number, end: number) =>
   Array.from({ length: end - start + 1 }, (_, at) => start + at);
 const TABLE = [
-  "FROM      WRITER          TO        WRITER          COUNT  SLOTS",
+  "FROM      PRIMARY         TO        PRIMARY         COUNT  SLOTS",
   "9907ca53  127.0.0.1:7000  6fade945  127.0.0.1:7003     41  0-39 100",
 ];
 

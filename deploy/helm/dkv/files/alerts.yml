@@ -29,7 +29,7 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} knows of slots that no writer serves."
+          summary: "{{ $labels.instance }} knows of slots that no primary serves."
           description: Start the missing nodes. `dkv cluster status` names them.
       - alert: DkvCopyMissing
         expr: 0 < dkv_replication_members{job="dkv"} < dkv_replication_factor{job="dkv"}
@@ -170,7 +170,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} has dropped published messages."
-          description: Look for a slow node, or a writer without a quorum.
+          description: Look for a slow node, or a primary without a quorum.
       - alert: DkvCertificateExpires
         expr: dkv_tls_certificate_end_timestamp_seconds{job="dkv"} - time() < 30 * 86400
         for: 1h

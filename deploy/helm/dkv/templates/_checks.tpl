@@ -40,7 +40,7 @@ Kubernetes does not copy the label {{ $v.zones.topologyKey }} to pods. Set zones
 {{- end }}
 {{- end }}
 {{- if and $v.sentinel.enabled (ne $v.shape "plain") }}
-Sentinel names the writer of a plain cluster. Set shape=plain, or sentinel.enabled=false.
+Sentinel names the primary of a plain cluster. Set shape=plain, or sentinel.enabled=false.
 {{- end }}
 {{- if and (ne $v.service.type "ClusterIP") (or (eq $v.shape "sharded") $v.sentinel.enabled) }}
 Clients of a sharded cluster or of Sentinel are sent to pods, which they cannot reach from outside. Set service.type=ClusterIP, or use shape=plain without Sentinel.

@@ -53,7 +53,9 @@ function SetCell({ sets, id }: { readonly sets: MovePlan["sets"]; readonly id: s
   return (
     <td class="mono nowrap">
       {shortId(id)}{" "}
-      <span class="actions-writer muted">{sets.find((set) => set.id === id)?.writer?.address}</span>
+      <span class="actions-primary muted">
+        {sets.find((set) => set.id === id)?.writer?.address}
+      </span>
     </td>
   );
 }

@@ -1,6 +1,7 @@
 /** The replica sets with their nodes: as a table with all figures, or as tiles, of which twenty fit a screen. */
 import { useState } from "preact/hooks";
 import { slotCount } from "../../../base/slots/slot-ranges.ts";
+import { roleName } from "../../../base/text/role-name.ts";
 import type { NodeFigures } from "../../../health/node-figures.ts";
 import { isServing, LAG_FRAMES_MAX } from "../../../health/observation.ts";
 import type { Overview, OverviewNode, OverviewSet } from "../../api/overview-answer.ts";
@@ -70,8 +71,8 @@ function Role({
   readonly overview: Overview;
 }) {
   return (
-    <span class={role === "writer" ? "writer" : "muted"}>
-      {overview.mode === "single" ? "server" : role}
+    <span class={role === "writer" ? "role-primary" : "muted"}>
+      {overview.mode === "single" ? "server" : roleName(role)}
     </span>
   );
 }

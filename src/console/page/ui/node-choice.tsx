@@ -1,5 +1,6 @@
 /** The choice of a node, and a command that a page runs at the chosen node or at all of them. */
 import { useState } from "preact/hooks";
+import { roleName } from "../../../base/text/role-name.ts";
 import type { ConsoleNode, ConsoleReply } from "../../api/answers.ts";
 import { call, isErrorReply, type Polled, usePoll, useSession } from "../api.ts";
 import { showBytes } from "../bytes.ts";
@@ -30,7 +31,7 @@ function SelectOfCluster({ none, value, onChange }: NodeSelectProps) {
         {isUnlisted && <option value={value}>{value.slice(0, 8)}</option>}
         {nodes.map(({ id, address, role, isDown }) => (
           <option key={id} value={id}>
-            {address} ({isDown ? "down" : role})
+            {address} ({isDown ? "down" : roleName(role)})
           </option>
         ))}
       </select>
