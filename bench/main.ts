@@ -12,7 +12,6 @@ import { setsCommand } from "./cluster/many-sets.ts";
 import { moveRateCommand } from "./cluster/move-rate.ts";
 import { ordinaryCommand } from "./cluster/ordinary.ts";
 import { silenceCommand } from "./cluster/silence.ts";
-import { collectionsCommand } from "./collections.ts";
 import { bloomCommand, commandsCommand } from "./commands/commands.ts";
 import { compareCommand } from "./compare/compare.ts";
 import { consoleCommand } from "./console.ts";
@@ -23,7 +22,6 @@ import { fillCommand } from "./disk/fill.ts";
 import { tablesCommand } from "./disk/tables.ts";
 import { evictionCommand } from "./eviction.ts";
 import { expiryCommand } from "./expiry.ts";
-import { followCommand } from "./follow.ts";
 import { importCommand } from "./import.ts";
 import { jsonCommand } from "./json.ts";
 import { largeCommand } from "./large.ts";
@@ -32,7 +30,6 @@ import { memoryCommand } from "./memory/memory.ts";
 import { noisyCommand } from "./noisy.ts";
 import { programsCommand } from "./programs/programs.ts";
 import { pubsubCommand } from "./pubsub/pubsub.ts";
-import { scanCommand } from "./scan.ts";
 import { scriptsCommand } from "./scripts/scripts.ts";
 import { searchCommand } from "./search.ts";
 import { sketchesCommand } from "./sketches.ts";
@@ -41,11 +38,9 @@ import { labelsCommand } from "./streams/labels.ts";
 import { longStreamCommand } from "./streams/long-stream.ts";
 import { seriesCommand } from "./streams/series.ts";
 import { streamsCommand } from "./streams/streams.ts";
-import { tlsCommand } from "./tls.ts";
 import { usersCommand } from "./users.ts";
 import { vectorSetsCommand } from "./vectors/vector-sets.ts";
 import { vectorsCommand } from "./vectors/vectors.ts";
-import { ycsbCommand } from "./ycsb.ts";
 
 /** In the order of `--help`. */
 const COMMANDS = [
@@ -54,10 +49,8 @@ const COMMANDS = [
   programsCommand,
   cpuCommand,
   latencyCommand,
-  collectionsCommand,
   scriptsCommand,
   pubsubCommand,
-  ycsbCommand,
   streamsCommand,
   longStreamCommand,
   seriesCommand,
@@ -74,10 +67,7 @@ const COMMANDS = [
   anySizeCommand,
   expiryCommand,
   importCommand,
-  followCommand,
   backupCommand,
-  scanCommand,
-  tlsCommand,
   usersCommand,
   evictionCommand,
   largeCommand,

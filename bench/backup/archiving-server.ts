@@ -1,8 +1,23 @@
-/** A server with a repository in the workspace, and what the parts of the benchmark ask it. */
+/** What the parts of the benchmark share: their options, and a server with a repository in the workspace. */
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { command, info } from "../client.ts";
-import { type ServerKind, type ServerProcess, Violation, type Workspace } from "../harness.ts";
+import {
+  type ContenderOptions,
+  type ServerKind,
+  type ServerProcess,
+  Violation,
+  type Workspace,
+} from "../harness.ts";
+
+export interface BackupOptions extends ContenderOptions {
+  only: readonly string[];
+  keyspace: number;
+  dataBytes: number;
+  writesPerSecond: number;
+  /** Whether the repository has a key. */
+  isEncrypted: boolean;
+}
 
 export interface RepositoryPlace {
   readonly path: string;

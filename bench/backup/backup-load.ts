@@ -10,8 +10,13 @@ import { runLoad } from "../load/load-process.ts";
 import type { LoadReport } from "../load/protocol.ts";
 import { peakResidentBytes } from "../process-stats.ts";
 import { atMost, type BudgetCheck, mebibytes, printTable } from "../report.ts";
-import { archivingKind, backupField, repositoryIn, takeBase } from "./archiving-server.ts";
-import type { BackupOptions } from "./backup.ts";
+import {
+  archivingKind,
+  type BackupOptions,
+  backupField,
+  repositoryIn,
+  takeBase,
+} from "./archiving-server.ts";
 
 const WAYS = ["none", "log", "base"] as const;
 type Way = (typeof WAYS)[number];

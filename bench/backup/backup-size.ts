@@ -17,8 +17,13 @@ import {
 import { runLoad } from "../load/load-process.ts";
 import { matchingFileBytes, peakResidentBytes } from "../process-stats.ts";
 import { atMost, type BudgetCheck, mebibytes, printTable } from "../report.ts";
-import { archivingKind, keyFlags, type RepositoryPlace, repositoryIn } from "./archiving-server.ts";
-import type { BackupOptions } from "./backup.ts";
+import {
+  archivingKind,
+  type BackupOptions,
+  keyFlags,
+  type RepositoryPlace,
+  repositoryIn,
+} from "./archiving-server.ts";
 
 /** Long values fill the store quickly. */
 const VALUE_BYTES = 4096;

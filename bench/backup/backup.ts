@@ -16,21 +16,13 @@ import {
   sizeOf,
   words,
 } from "../command.ts";
-import { type ContenderOptions, Workspace } from "../harness.ts";
+import { Workspace } from "../harness.ts";
 import { type BudgetCheck, printBudgets, saveResults } from "../report.ts";
+import type { BackupOptions } from "./archiving-server.ts";
 import { measureLoad } from "./backup-load.ts";
 import { measureSize } from "./backup-size.ts";
 
 const BACKUP_PARTS = ["load", "size", "increment"] as const;
-
-export interface BackupOptions extends ContenderOptions {
-  only: readonly string[];
-  keyspace: number;
-  dataBytes: number;
-  writesPerSecond: number;
-  /** Whether the repository has a key. */
-  isEncrypted: boolean;
-}
 
 /** Returns the number of missed budgets. */
 async function backup(options: BackupOptions): Promise<number> {

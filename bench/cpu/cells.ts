@@ -4,8 +4,8 @@
  */
 
 import { command } from "../client.ts";
-import { ANY, addMembers } from "../collections-load.ts";
 import type { ServerProcess } from "../harness.ts";
+import { ANY, addMembers } from "./collection-data.ts";
 import * as data from "./data.ts";
 
 /** Numbers for members that are to be new. */

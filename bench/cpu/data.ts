@@ -2,8 +2,8 @@
 
 import { randomBytes } from "node:crypto";
 import { encodeCommand, info, pipeline } from "../client.ts";
-import { addMembers, addSmall, digits } from "../collections-load.ts";
 import type { ServerProcess } from "../harness.ts";
+import { addMembers, addSmall, digits } from "./collection-data.ts";
 
 export const STRING_VALUE = "v".repeat(64);
 export const HOT_MEMBERS = 1000;

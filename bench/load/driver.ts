@@ -5,7 +5,7 @@
  * Each connection sends a batch and waits for all its replies. Every GET must return the value of its key (the stamp:
  * the key's number in the first four bytes) or nil, every SET +OK, in order: anything else ends the process with an
  * error. Values are random bytes behind the stamp. Latency runs from sending the batch to the read that brought the
- * reply; a read-modify-write counts once, from its GET's batch to its SET's reply.
+ * reply.
  *
  * Started by `load-process.ts` with a LoadSpec as its argument; talks by IPC.
  *
@@ -24,23 +24,14 @@ import {
   type ReplySink,
   STAMP_BYTES,
 } from "./reply-scanner.ts";
-import {
-  createWorkload,
-  INSERT,
-  READ,
-  READ_MODIFY_WRITE,
-  type Workload,
-  WRITE,
-} from "./workloads.ts";
+import { createWorkload, READ, type Workload } from "./workloads.ts";
 
 const KEY_DIGITS = 12;
 const POOL_BYTES = 8 << 20;
 const PROGRESS_INTERVAL_MS = 250;
 const HIGHEST_LATENCY_MICROS = 600_000_000;
-/** The SET half of a read-modify-write; only inside this file. */
-const WRITE_BACK = 4;
 /** The WAIT behind a batch; only inside this file. */
-const WAIT = 5;
+const WAIT = 2;
 
 /** Shared by all connections of the process. */
 class Load {
@@ -54,7 +45,6 @@ class Load {
   misses = 0;
   lastReplyAt: number;
   longestGapMs = 0;
-  nextInsert = 0;
 
   constructor(spec: LoadSpec) {
     this.spec = spec;
@@ -140,8 +130,6 @@ class Connection implements ReplySink {
   readonly #requests: Buffer;
   readonly #actions: Uint8Array;
   readonly #keys: Uint32Array;
-  /** Keys read by the last batch whose values this batch writes back. */
-  #writeBacks: number[] = [];
   #count = 0;
   #answered = 0;
   /** Replies of this batch that are counted. */
@@ -149,7 +137,6 @@ class Connection implements ReplySink {
   #unsentStart = 0;
   #unsentEnd = 0;
   #batchStartedAt = 0;
-  #previousBatchStartedAt = 0;
   readonly #finished = Promise.withResolvers<void>();
   isFinished = false;
 
@@ -177,7 +164,6 @@ class Connection implements ReplySink {
       socket.end();
       return;
     }
-    this.#previousBatchStartedAt = this.#batchStartedAt;
     this.#batchStartedAt = now;
     this.send(socket);
   }
@@ -202,12 +188,11 @@ class Connection implements ReplySink {
     if (at >= this.#count) throw new Error("more replies than requests");
     const action = this.#actions[at]!;
     const key = this.#keys[at]!;
-    if (action === READ || action === READ_MODIFY_WRITE) {
+    if (action === READ) {
       if (kind === REPLY_NULL) this.#load.misses++;
       else if (kind !== REPLY_VALUE || (stamp !== key && this.#load.spec.checksStamps)) {
         throw new Error(`GET ${key} answered kind ${kind}, stamp ${stamp} ${text}`);
       }
-      if (action === READ_MODIFY_WRITE) this.#writeBacks.push(key);
       return;
     }
     if (action === WAIT) {
@@ -215,23 +200,16 @@ class Connection implements ReplySink {
       throw new Error(`WAIT answered kind ${kind}, ${stamp} replicas ${text}`);
     }
     if (kind !== REPLY_STATUS) throw new Error(`SET ${key} answered kind ${kind} ${text}`);
-    if (action === INSERT) this.#load.workload.acknowledge(key);
   }
 
   #fill(mayStart: boolean): void {
     const { workload, spec } = this.#load;
-    const writeBacks = this.#writeBacks;
-    this.#writeBacks = [];
     this.#count = 0;
     this.#answered = 0;
     this.#recorded = 0;
     let end = 0;
-    for (let i = 0; i < writeBacks.length; i++) end = this.#append(end, WRITE_BACK, writeBacks[i]!);
     while (mayStart && this.#count < spec.pipeline && workload.advance()) {
       end = this.#append(end, workload.action, workload.key);
-      if (workload.action === INSERT) {
-        this.#load.nextInsert = Math.max(this.#load.nextInsert, workload.key + 1);
-      }
     }
     if (spec.waitReplicas > 0 && this.#count > 0) {
       this.#actions[this.#count++] = WAIT;
@@ -246,26 +224,18 @@ class Connection implements ReplySink {
     this.#keys[this.#count] = key;
     this.#count++;
     const { encoder } = this.#load;
-    const isRead = action === READ || action === READ_MODIFY_WRITE;
-    return isRead ? encoder.get(this.#requests, at, key) : encoder.set(this.#requests, at, key);
+    return action === READ
+      ? encoder.get(this.#requests, at, key)
+      : encoder.set(this.#requests, at, key);
   }
 
   /** Counts the replies that are not counted yet. */
   #record(now: number): void {
-    let plain = 0;
-    let writeBacks = 0;
-    while (this.#recorded < this.#answered) {
-      const action = this.#actions[this.#recorded++]!;
-      if (action === READ || action === WRITE || action === INSERT) plain++;
-      else if (action === WRITE_BACK) writeBacks++;
-    }
-    this.#load.operations += plain + writeBacks;
-    this.#recordLatency(now - this.#batchStartedAt, plain);
-    this.#recordLatency(now - this.#previousBatchStartedAt, writeBacks);
-  }
-
-  #recordLatency(elapsedMs: number, count: number): void {
+    let count = 0;
+    while (this.#recorded < this.#answered) if (this.#actions[this.#recorded++] !== WAIT) count++;
     if (count === 0) return;
+    this.#load.operations += count;
+    const elapsedMs = now - this.#batchStartedAt;
     const micros = Math.min(HIGHEST_LATENCY_MICROS, Math.round(elapsedMs * 1000));
     this.#load.histogram.recordValueWithCount(micros, count);
   }
@@ -311,7 +281,6 @@ function reportOf(load: Load, cpuMicros: number): LoadReport {
     maxMs: load.histogram.maxValue / 1000,
     longestGapMs: load.longestGapMs,
     generatorCores: cpuMicros / 1e6 / seconds,
-    nextInsert: load.nextInsert,
   };
 }
 

@@ -41,8 +41,6 @@ export interface LoadReport {
   longestGapMs: number;
   /** CPU time of the generator over the load: near 1 core, the generator was the limit. */
   generatorCores: number;
-  /** The first key that a next insert may take. */
-  nextInsert: number;
 }
 
 export interface ProbeSpec {

@@ -6,10 +6,6 @@
  *     write        SET of uniform keys
  *     zipfian      GET of keys by popularity, scrambled over the key space
  *     mixed        GET or SET of uniform keys, half and half, so many operations in all
- *     ycsb a b c d f   the core workloads of YCSB by those letters:
- *         a  50 % read 50 % update     b  95 % read 5 % update     c  read only
- *         d  95 % read of the latest 5 % insert     f  50 % read 50 % read-modify-write
- *       updates and reads pick keys by a scrambled zipfian of 0.99, d by a zipfian of age.
  */
 
 import { Permutation, Random } from "./random.ts";
@@ -17,18 +13,10 @@ import { Zipfian } from "./zipfian.ts";
 
 export const READ = 0;
 export const WRITE = 1;
-/** A GET, and once it is answered a SET of the same key. */
-export const READ_MODIFY_WRITE = 2;
-/** A SET of a key that did not exist; readable once acknowledged. */
-export const INSERT = 3;
-
-export const YCSB_NAMES = ["a", "b", "c", "d", "f"] as const;
-export type YcsbName = (typeof YCSB_NAMES)[number];
 
 export type WorkloadSpec =
   | { kind: "fill" | "uniform" | "write" | "zipfian"; keys: number; seed: number }
-  | { kind: "mixed"; keys: number; operations: number; seed: number }
-  | { kind: "ycsb"; name: YcsbName; keys: number; firstInsert: number; seed: number };
+  | { kind: "mixed"; keys: number; operations: number; seed: number };
 
 export interface Workload {
   /** Of the operation that `advance` chose. */
@@ -36,8 +24,6 @@ export interface Workload {
   readonly key: number;
   /** Chooses the next operation; false when there is none left. */
   advance(): boolean;
-  /** Told of every INSERT that the server has answered. */
-  acknowledge(key: number): void;
 }
 
 export function createWorkload(spec: WorkloadSpec): Workload {
@@ -52,8 +38,6 @@ export function createWorkload(spec: WorkloadSpec): Workload {
       return new ZipfianWorkload(spec.keys, spec.seed);
     case "mixed":
       return new MixedWorkload(spec.keys, spec.operations, spec.seed);
-    case "ycsb":
-      return new YcsbWorkload(spec);
   }
 }
 
@@ -74,8 +58,6 @@ class FillWorkload implements Workload {
     this.key = this.#order.at(this.#next++);
     return true;
   }
-
-  acknowledge(): void {}
 }
 
 class UniformWorkload implements Workload {
@@ -94,8 +76,6 @@ class UniformWorkload implements Workload {
     this.key = this.#random.below(this.#count);
     return true;
   }
-
-  acknowledge(): void {}
 }
 
 class ZipfianWorkload implements Workload {
@@ -115,8 +95,6 @@ class ZipfianWorkload implements Workload {
     this.key = this.#scramble.at(this.#zipfian.next(this.#random));
     return true;
   }
-
-  acknowledge(): void {}
 }
 
 class MixedWorkload implements Workload {
@@ -138,72 +116,5 @@ class MixedWorkload implements Workload {
     this.action = this.#random.unit() < 0.5 ? READ : WRITE;
     this.key = this.#random.below(this.#keys);
     return true;
-  }
-
-  acknowledge(): void {}
-}
-
-/** Share of operations that are not plain reads, and what they are. */
-const YCSB_MIX: Record<YcsbName, { share: number; action: number }> = {
-  a: { share: 0.5, action: WRITE },
-  b: { share: 0.05, action: WRITE },
-  c: { share: 0, action: READ },
-  d: { share: 0.05, action: INSERT },
-  f: { share: 0.5, action: READ_MODIFY_WRITE },
-};
-
-class YcsbWorkload implements Workload {
-  action = READ;
-  key = 0;
-  readonly #random: Random;
-  readonly #zipfian: Zipfian;
-  readonly #scramble: Permutation;
-  readonly #share: number;
-  readonly #otherAction: number;
-  readonly #inserted: AcknowledgedCounter;
-
-  constructor(spec: Extract<WorkloadSpec, { kind: "ycsb" }>) {
-    const mix = YCSB_MIX[spec.name];
-    this.#random = new Random(spec.seed);
-    this.#zipfian = new Zipfian(spec.keys);
-    this.#scramble = new Permutation(spec.keys, 1);
-    this.#share = mix.share;
-    this.#otherAction = mix.action;
-    this.#inserted = new AcknowledgedCounter(spec.firstInsert);
-  }
-
-  advance(): boolean {
-    this.action = this.#random.unit() < this.#share ? this.#otherAction : READ;
-    const rank = this.#zipfian.next(this.#random);
-    if (this.action === INSERT) this.key = this.#inserted.next();
-    else if (this.#otherAction === INSERT) this.key = this.#inserted.readable - 1 - rank;
-    else this.key = this.#scramble.at(rank);
-    return true;
-  }
-
-  acknowledge(key: number): void {
-    this.#inserted.acknowledge(key);
-  }
-}
-
-/** Hands out consecutive numbers and knows up to where all of them were acknowledged. */
-export class AcknowledgedCounter {
-  /** Invariant: every number below was acknowledged, or existed before. */
-  readable: number;
-  #issued: number;
-  readonly #ahead = new Set<number>();
-
-  constructor(first: number) {
-    this.readable = first;
-    this.#issued = first;
-  }
-
-  next(): number {
-    return this.#issued++;
-  }
-
-  acknowledge(number: number): void {
-    this.#ahead.add(number);
-    while (this.#ahead.delete(this.readable)) this.readable++;
   }
 }

@@ -10,15 +10,7 @@ import {
   REPLY_VALUE,
   ReplyScanner,
 } from "../../bench/load/reply-scanner.ts";
-import {
-  AcknowledgedCounter,
-  createWorkload,
-  INSERT,
-  READ,
-  READ_MODIFY_WRITE,
-  WRITE,
-  YCSB_NAMES,
-} from "../../bench/load/workloads.ts";
+import { createWorkload, READ, WRITE } from "../../bench/load/workloads.ts";
 import { Zipfian } from "../../bench/load/zipfian.ts";
 
 type Seen = [kind: number, stamp: number, text: string];
@@ -106,41 +98,6 @@ test("Zipfian gives ranks the shares of its law", () => {
   const measured = times.subarray(10, 100).reduce((sum, n) => sum + n, 0) / draws;
   expect(measured).toBeCloseTo(expected, 1);
   expect(times[count - 1]).toBeLessThan(times[0]! / 100);
-});
-
-test("AcknowledgedCounter is readable up to the first gap", () => {
-  const counter = new AcknowledgedCounter(100);
-  expect([counter.next(), counter.next(), counter.next()]).toEqual([100, 101, 102]);
-  counter.acknowledge(101);
-  expect(counter.readable).toBe(100);
-  counter.acknowledge(100);
-  expect(counter.readable).toBe(102);
-});
-
-test("YCSB workloads keep their mix and read only keys that exist", () => {
-  const shares = { a: 0.5, b: 0.05, c: 0, d: 0.05, f: 0.5 };
-  const others = { a: WRITE, b: WRITE, c: READ, d: INSERT, f: READ_MODIFY_WRITE };
-  const keys = 5000;
-  const draws = 50_000;
-  for (const name of YCSB_NAMES) {
-    const workload = createWorkload({ kind: "ycsb", name, keys, firstInsert: keys, seed: 9 });
-    let readable = keys;
-    let other = 0;
-    for (let i = 0; i < draws; i++) {
-      expect(workload.advance()).toBe(true);
-      if (workload.action !== READ) {
-        expect(workload.action).toBe(others[name]);
-        other++;
-      }
-      if (workload.action === INSERT) {
-        expect(workload.key).toBe(readable++);
-        workload.acknowledge(workload.key);
-      } else if (workload.key < 0 || workload.key >= readable) {
-        throw new Error(`${name} picked key ${workload.key} of ${readable}`);
-      }
-    }
-    expect(other / draws, name).toBeCloseTo(shares[name], 2);
-  }
 });
 
 test("a fill writes every key once and ends", () => {

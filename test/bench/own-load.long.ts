@@ -1,6 +1,4 @@
-/**
- * `bench ycsb` and `bench large` as tools, in smoke size against redis-server: they run, verify and save; figures are not judged.
- */
+/** `bench large` as a tool, in smoke size against redis-server: it runs, verifies and saves; figures are not judged. */
 
 import { expect, test } from "bun:test";
 import { mkdtempSync, rmSync } from "node:fs";
@@ -39,20 +37,8 @@ async function smoke(...flags: string[]): Promise<{ output: string; results: Sav
 }
 
 interface SavedResults {
-  cells: { workload: string; target: { operationsPerSecond: number } }[];
   result: Parameters<typeof largeBudgets>[0];
 }
-
-test.skipIf(!hasRedis)(
-  "bench ycsb --smoke runs the five workloads",
-  async () => {
-    const { output, results } = await smoke("ycsb", "--peer", "none");
-    expect(results.cells.map((cell) => cell.workload)).toEqual(["a", "b", "c", "f", "d"]);
-    for (const cell of results.cells) expect(cell.target.operationsPerSecond).toBeGreaterThan(0);
-    expect(output).toMatch(/^D(?: \*)? +1000 B +16 +[\d.]+/m);
-  },
-  SMOKE_DEADLINE_MS,
-);
 
 test.skipIf(!hasRedis)(
   "bench large --smoke counts keys exactly and survives the crash",

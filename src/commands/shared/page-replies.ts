@@ -2,7 +2,7 @@
  * Replies a run of elements page by page.
  *
  * Hot: short strings are copied in words, which may reach beyond their end. That takes less than half the time of a bulk() for
- * each: `bench collections --only lrange,hgetall,zrange`.
+ * each: `bench cpu --only lrange,zrange`.
  */
 import type { ReplyWriter } from "../../resp/reply-writer.ts";
 import type { Collection } from "../../store/types/collections/collection.ts";

@@ -223,7 +223,7 @@ export class TableIndex implements BlockRange {
 
   /**
    * Guesses the query's place among the ties [first, last], or returns −1. As a rule they are parts of one key, numbered without
-   * gaps, behind the record of the key itself: `bench collections --parts large`.
+   * gaps, behind the record of the key itself: `bench cpu --only reads`.
    */
   #guessTie(query: KeyQuery, first: number, last: number): number {
     if (query.subKeyEnd - query.subKeyStart !== CHUNK_SUB_KEY_BYTES) return first;
