@@ -248,7 +248,7 @@ describe("two sets of three with a spare, crc16 and a backup", () => {
     const { status, stderr } = await recover("--yes", ...entry());
     expect(status).toBe(1);
     expect(stderr).toMatch(
-      new RegExp(`last writer does not answer.*Missing: .*:${writer!.port}\\)\n`),
+      new RegExp(`last primary does not answer.*Missing: .*:${writer!.port}\\)\n`),
     );
     for (const { port } of others) expect(stderr).toMatch(new RegExp(`no node of .*:${port}`));
     await launch(others);

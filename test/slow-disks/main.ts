@@ -56,7 +56,7 @@ async function write(node: ClusterProcess, durationMs: number, pauseMs: number) 
 
 const isWriter = async (node: ClusterProcess) => `${await node.ask("ROLE")}`.startsWith("master");
 const stepDownsOf = ({ output }: ClusterProcess) =>
-  output.split("not the writer any more").length - 1;
+  output.split("not the primary any more").length - 1;
 
 async function hang(): Promise<void> {
   for (const { name, call, hasLoop } of HANGS)
@@ -118,7 +118,7 @@ function load(durationMs: number): Promise<void> {
     if (stepDowns > 0)
       console.log(
         writer.output
-          .match(/^.*(loop stalled|not the writer any more).*$/gm)!
+          .match(/^.*(loop stalled|not the primary any more).*$/gm)!
           .slice(0, 20)
           .join("\n"),
       );

@@ -184,7 +184,7 @@ export class CheckpointSender {
 
   /** Ends the transfer, since this node is no longer the writer or stops. Resolves when nothing uses the store. */
   stop(): Promise<void> {
-    if (this.#transfer !== undefined) this.#end("this node is not the writer any more");
+    if (this.#transfer !== undefined) this.#end("this node is not the primary any more");
     return this.#capturing;
   }
 

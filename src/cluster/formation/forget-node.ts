@@ -65,7 +65,7 @@ async function removeLearner(
   if (read.kind !== "ok") return TRY_AGAIN;
   const set = replicaSetDocument.parse(path, read.data);
   if (set.members.some((each) => each.nodeId === nodeId))
-    return `ERR the node is still a member of its replica set, whose copy counts: its writer drops it once ${set.writeQuorum} others hold all, or replaces it by a node that has caught up`;
+    return `ERR the node is still a member of its replica set, whose copy counts: its primary drops it once ${set.writeQuorum} others hold all, or replaces it by a node that has caught up`;
   const learners = set.learners.filter((each) => each.nodeId !== nodeId);
   if (learners.length === set.learners.length) return undefined;
   const data = replicaSetDocument.encode({ ...set, learners });

@@ -645,7 +645,7 @@ export class SetMember {
   #stepDown({ epoch, commit, reason }: Extract<Action, { type: "step-down" }>): void {
     const { log, logger, events } = this.#options;
     const last = this.#member.lastIndex;
-    logger.info({ epoch, commit, reason }, "not the writer any more");
+    logger.info({ epoch, commit, reason }, "not the primary any more");
     this.#term++;
     this.#unfitEpoch = undefined;
     this.#isLeading = false;

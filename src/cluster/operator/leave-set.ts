@@ -56,7 +56,7 @@ function whyNeeded(
   if (count < replicationFactor)
     return `ERR its replica set has ${count} of ${replicationFactor} members present, and may need this copy: start the others first`;
   if (phase === "ACTIVE" && hearsQuorum()) return undefined;
-  return "TRYAGAIN its replica set has no writer with a quorum now, and may need this copy";
+  return "TRYAGAIN its replica set has no primary with a quorum now, and may need this copy";
 }
 
 /** Removes the data of a node that has left its set. REQUIRES: the node has stopped. */

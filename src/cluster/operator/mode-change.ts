@@ -52,8 +52,8 @@ const POLL_MS = 5;
 const UNREACHABLE = "TRYAGAIN the coordinator cannot be asked now: the mode is unchanged";
 const CONTENDED = "TRYAGAIN the cluster's documents change all the time: the mode is unchanged";
 const UNDER_WAY = "TRYAGAIN another change of the mode is under way";
-const DEPOSED = "TRYAGAIN this node is not the writer any more: the mode is unchanged";
-const NO_QUORUM = "NOREPLICAS the writer has no quorum: the mode is unchanged";
+const DEPOSED = "TRYAGAIN this node is not the primary any more: the mode is unchanged";
+const NO_QUORUM = "NOREPLICAS the primary has no quorum: the mode is unchanged";
 const IS_FED =
   "ERR the cluster follows a master or an import, which may write to any database: end that first";
 const IN_DOUBT =
@@ -199,8 +199,8 @@ export class ModeChange {
 
   #whereToAsk(): string {
     const writer = this.#options.topology.value.sets[0]?.writer;
-    if (writer === undefined) return "TRYAGAIN The replica set has no writer at the moment";
-    return `ERR only the writer can make the cluster sharded: send this to ${writer.host}:${writer.port}, or use \`dkv cluster mode sharded\``;
+    if (writer === undefined) return "TRYAGAIN The replica set has no primary at the moment";
+    return `ERR only the primary can make the cluster sharded: send this to ${writer.host}:${writer.port}, or use \`dkv cluster mode sharded\``;
   }
 
   async #refuseKeys(term: CountedTerm): Promise<void> {

@@ -33,7 +33,7 @@ import type { SetState } from "../replication/event.ts";
 import { isListed, type NodeLife, sealQuorum } from "../replication/quorum.ts";
 
 const NOT_KNOWN =
-  "TRYAGAIN whether it was done is not known: repeat it if the replica set gets no writer";
+  "TRYAGAIN whether it was done is not known: repeat it if the replica set gets no primary";
 const GIVEN_UP =
   "taken over: everything that the returned nodes had not synced, or that only absent nodes have, is given up";
 
@@ -120,14 +120,14 @@ function whyNot(
 ): string | undefined {
   const { members, writer, writeQuorum, epoch } = document;
   if (epoch < heardEpoch)
-    return `ERR the replica set's document is of epoch ${epoch}, and this node has heard of ${heardEpoch}: the coordinator was put back to older data, and this replica set gets no new writer. Rebuild the metadata with \`dkv cluster recover\``;
+    return `ERR the replica set's document is of epoch ${epoch}, and this node has heard of ${heardEpoch}: the coordinator was put back to older data, and this replica set gets no new primary. Rebuild the metadata with \`dkv cluster recover\``;
   const listed = members.filter((member) => isListed(present, member));
   const isWriterThere = listed.some((member) => member.nodeId === writer);
   // A restart ends the role. Only the node itself knows whether it still has it.
   if (isWriterThere && (writer !== nodeId || leads()))
-    return `ERR the replica set's writer ${writer} is there: it takes members that came back by itself. If it serves nothing, send this command to it`;
+    return `ERR the replica set's primary ${writer} is there: it takes members that came back by itself. If it serves nothing, send this command to it`;
   if (listed.length - (isOutdated === true ? 1 : 0) >= sealsNeeded(document))
-    return "ERR enough members of the replica set are there to elect a writer, and nothing is lost: wait for it";
+    return "ERR enough members of the replica set are there to elect a primary, and nothing is lost: wait for it";
   const rest = members.filter((member) => !without.includes(member.nodeId));
   if (rest.length < writeQuorum)
     return `ERR a replica set has at least as many members as its write quorum, ${writeQuorum}: name ${writeQuorum - rest.length} fewer, whose place new nodes can take`;

@@ -164,9 +164,9 @@ function whyNotLast(
     return at === 0 ? `only ${answering}` : `a change of its members was under way`;
   }
   if (phase !== "ACTIVE" || reports.some(({ promisedEpoch }) => promisedEpoch > epoch))
-    return "a node that does not answer may have become its writer";
+    return "a node that does not answer may have become its primary";
   if (reportOf(writer) === undefined)
-    return "its last writer does not answer, and may have replaced the other members";
+    return "its last primary does not answer, and may have replaced the other members";
   return undefined;
 }
 

@@ -154,7 +154,7 @@ export class SlotMover {
 
   /** Starts, since this node is the writer now. */
   serve(): void {
-    assert(this.#term === undefined, "a writer that becomes the writer");
+    assert(this.#term === undefined, "a primary that becomes the primary");
     const { coordinator, clock, logger, setId } = this.#options;
     const store = this.#options.store();
     const waiters: Waiter[] = [];

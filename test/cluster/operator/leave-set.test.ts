@@ -49,9 +49,9 @@ test("a learner stays while a member is absent", () => {
 
 test("a learner stays while its set has no writer, though all members seem present", () => {
   const { world, change, leave } = setWithLearner();
-  expect(leave(4, () => false)).toStartWith("TRYAGAIN its replica set has no writer");
+  expect(leave(4, () => false)).toStartWith("TRYAGAIN its replica set has no primary");
   change({ phase: "RECOVERING" });
-  expect(leave(4)).toStartWith("TRYAGAIN its replica set has no writer");
+  expect(leave(4)).toStartWith("TRYAGAIN its replica set has no primary");
   expect(world.sets[0]!.learners).toHaveLength(1);
 });
 

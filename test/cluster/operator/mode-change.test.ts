@@ -267,10 +267,10 @@ describe("the change to sharded", () => {
 
   test("is refused at a replica, and at a writer that steps down during the count", () => {
     const world = new ModeWorld("plain");
-    expect(world.change("sharded", world.replica)).toContain("no writer");
+    expect(world.change("sharded", world.replica)).toContain("no primary");
     world.store.databases.inUse = () => new Promise(() => undefined);
     world.clock.after(500, () => world.writer.change.stop());
-    expect(world.change("sharded")).toContain("not the writer any more");
+    expect(world.change("sharded")).toContain("not the primary any more");
     expect(world.mode).toBe("plain");
   });
 

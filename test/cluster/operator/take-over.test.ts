@@ -78,7 +78,7 @@ describe("takeOver", () => {
     const phase = "RECOVERING";
     expect(setNow()).toEqual({ ...SET_OF_THREE, phase, members, claim: TAKEN_OVER });
     expect(world.lines.join()).toContain("is given up");
-    expect(ask()).toStartWith("ERR the replica set's writer");
+    expect(ask()).toStartWith("ERR the replica set's primary");
   });
 
   test("two of three will do, and the third stays as it is listed", () => {
@@ -94,8 +94,8 @@ describe("takeOver", () => {
     describeNode(1, 1);
     describeNode(2, 2);
     describeNode(3, 2);
-    expect(ask(2)).toStartWith("ERR the replica set's writer");
-    expect(ask(1, true)).toStartWith("ERR the replica set's writer");
+    expect(ask(2)).toStartWith("ERR the replica set's primary");
+    expect(ask(1, true)).toStartWith("ERR the replica set's primary");
     expect(setNow()).toEqual(SET_OF_THREE);
     // It has restarted, and is no writer any more: with the others as they are it cannot be one.
     expect(ask(1)).toBeUndefined();

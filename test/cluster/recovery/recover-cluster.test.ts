@@ -156,7 +156,7 @@ test("the fence of an interrupted run does not hide the claim of an absent node"
   const world = new RecoveryWorld([writer!, { ...replica!, promisedEpoch: 2 }, claimant!]);
   expect(() => world.run({ coordinator: world.endingAt(1) })).toThrow("interrupted");
   expect(world.run({ nodes: world.nodes.slice(0, 2) })).toMatchObject({
-    refusals: [{ problem: expect.stringContaining("may have become its writer") }],
+    refusals: [{ problem: expect.stringContaining("may have become its primary") }],
   });
 });
 
