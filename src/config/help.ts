@@ -8,6 +8,15 @@ import { SCOPES } from "./shared-directives.ts";
 const WIDTH = 96;
 const INDENT = "      ";
 
+/** The commands of `dkv cluster` by purpose, for `dkv --help` and `dkv cluster --help`. */
+export const CLUSTER_COMMANDS = [
+  { purpose: "show a cluster", names: ["status", "nodes", "slots", "check", "watch"] },
+  { purpose: "change it", names: ["failover", "stop", "forget", "mode", "finalize"] },
+  { purpose: "move its slots", names: ["move", "rebalance", "drain", "moves", "abort"] },
+  { purpose: "repair it", names: ["recover", "mend"] },
+  { purpose: "manage its machines", names: ["init", "install", "apply", "rotate"] },
+] as const;
+
 type Named = readonly [name: DirectiveName, directive: Directive<unknown>];
 
 function inSection(section: string): Named[] {
@@ -45,6 +54,9 @@ export function helpText(command: string): string {
   const sections = Object.entries(SECTIONS).map(
     ([section, title]) => `${title}:\n${inSection(section).map(optionHelp).join("\n")}`,
   );
+  const cluster = CLUSTER_COMMANDS.map(
+    ({ purpose, names }) => `to ${purpose}: ${names.join(", ")}`,
+  );
   return `dkv: a disk-backed key-value store that speaks the Redis protocol.
 
 Usage: ${command} [server] [file | -] [--name value ...] [--name=value ...]
@@ -59,9 +71,7 @@ Commands, each with its own --help:
   server      the server, as without a command; also called redis-server and valkey-server
   gateway     a node without data, beside an application: its connections outlast failovers
   cli         a client for terminals and scripts: ${command} cli -p 7000 GET key
-  cluster     shows a cluster: status, nodes, slots, watch, moves
-              sets it up on three machines: init, apply, install
-              changes it: move, rebalance, drain, abort, failover, stop, forget
+  cluster     ${cluster.join("\n              ")}
   bench       a quick measure of throughput and latency
   import      copies the files of Redis or Valkey, or a running server, into a running dkv
   export      writes a stopped server, a cluster or a backup as a file that Redis and Valkey load

@@ -34,8 +34,8 @@ interface Tool {
 
 async function toolsOf(words: readonly string[]): Promise<Tool[]> {
   const help = await outputOf([...words, "--help"]);
-  const section = /^Commands.*\n((?: .*\n)+)/m.exec(help)?.[1] ?? "";
-  const names = (section.match(/^ {2}[a-z]+/gm) ?? []).map((name) => name.trim());
+  const sections = help.match(/^Commands.*\n(?: .*\n)+/gm)?.join("") ?? "";
+  const names = (sections.match(/^ {2}[a-z]+/gm) ?? []).map((name) => name.trim());
   const tools: Tool[] = names.length === 0 ? [{ words, help }] : [];
   for (const name of names.filter((each) => ![...SERVERS, "help"].includes(each)))
     tools.push(...(await toolsOf([...words, name])));

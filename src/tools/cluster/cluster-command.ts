@@ -1,6 +1,7 @@
 /** `cluster`: the state of a cluster, and what an operator does to it. */
 
 import { Command } from "commander";
+import { CLUSTER_COMMANDS } from "../../config/help.ts";
 import type { Finding } from "../../health/rule.ts";
 import { addApplyCommand } from "../apply/apply-command.ts";
 import {
@@ -81,6 +82,9 @@ Examples:
   addSetupCommands(cluster, environment);
   addApplyCommand(cluster, environment);
   addRotateCommand(cluster, environment);
+  for (const { purpose, names } of CLUSTER_COMMANDS)
+    for (const name of names)
+      cluster.commands.find((each) => each.name() === name)!.helpGroup(`Commands to ${purpose}:`);
   return cluster;
 }
 
