@@ -206,8 +206,7 @@ async function start(options = {}) {
     writer: async () => nodes[await ask({ kind: "writer" })],
     killWriter: async () => nodes[await ask({ kind: "killWriter" })],
     stop,
-    // Node before 20.4 lacks the symbol.
-    [Symbol.asyncDispose ?? Symbol.for("Symbol.asyncDispose")]: stop,
+    [Symbol.asyncDispose]: stop,
   };
 }
 

@@ -114,14 +114,6 @@ const NEEDS = [
     installedFor: ["test"],
     skips: "tests with redis-py",
   },
-  {
-    program: "python3-venv",
-    directory: "/usr/share/doc",
-    debian: "python3-venv",
-    usedFor: ["moto"],
-    installedFor: ["moto"],
-    skips: "tests with a real S3 server",
-  },
   ...[
     ["php", "php-cli", undefined],
     ["php-redis", "php-redis", "/usr/share/doc"],
@@ -340,11 +332,11 @@ function hasMoto() {
   return readFileSync(installed).equals(readFileSync(MOTO_REQUIREMENTS));
 }
 
-function installMotoWith(python) {
+function makeMotoEnvironment() {
   const run = (program, args) => spawnSync(program, args, { stdio: ["ignore", 2, 2] }).status === 0;
   // moto has a hundred services: compiling them all takes longer than the rest.
   const install = ["install", "--quiet", "--no-compile", "--requirement", MOTO_REQUIREMENTS];
-  if (!run(python, ["-m", "venv", "--clear", MOTO])) return false;
+  if (!run("python3", ["-m", "venv", "--clear", MOTO])) return false;
   if (!run(join(MOTO, "bin", "python"), ["-m", "pip", ...install])) return false;
   writeFileSync(join(MOTO, "requirements.txt"), readFileSync(MOTO_REQUIREMENTS));
   return true;
@@ -353,21 +345,14 @@ function installMotoWith(python) {
 /** Installs moto from PyPI into node_modules unless it is there. Returns what is missing, as installNeeds() does. */
 export function installMoto() {
   if (hasMoto()) return [];
-  const isFit = (python) =>
-    spawnSync(python, ["-c", "import ensurepip, sys; assert sys.version_info >= (3, 11)"])
-      .status === 0;
-  if (!pathLookup("python3").some(isFit)) installNeeds("moto");
-  const python = pathLookup("python3").find(isFit);
-  if (python !== undefined) {
-    acquireInstallLock();
-    try {
-      say("dkv: installing moto");
-      if (hasMoto() || installMotoWith(python)) return [];
-    } finally {
-      rmSync(INSTALL_LOCK, { force: true });
-    }
+  acquireInstallLock();
+  try {
+    say("dkv: installing moto");
+    if (hasMoto() || makeMotoEnvironment()) return [];
+  } finally {
+    rmSync(INSTALL_LOCK, { force: true });
   }
-  say("dkv: no moto (from PyPI, for Python 3.11 or newer), so this is skipped: tests with S3");
+  say("dkv: no moto (from PyPI; python3 has to be 3.15), so this is skipped: tests with S3");
   return [{ program: "moto from PyPI", debian: "python3-venv" }];
 }
 

@@ -2,6 +2,7 @@
  * Every name that configuration accepts: dkv's own directives, Redis's others and the old names of some. What
  * they have in common, without their types; and the nearest name to a mistyped one.
  */
+import leven from "leven";
 import { DIRECTIVES, isDirectiveName } from "./directives.ts";
 import type { Kind } from "./kinds.ts";
 import { REDIS_ALIASES, REDIS_DIRECTIVES, RENAMED_DIRECTIVES } from "./redis-directives.ts";
@@ -49,20 +50,6 @@ export function defaultArguments(entry: CatalogueEntry): readonly string[] {
   return entry.default === "" ? [] : entry.default.split(" ");
 }
 
-/** Levenshtein distance. O(a.length × b.length). */
-function distance(a: string, b: string): number {
-  let row = Array.from({ length: b.length + 1 }, (_, index) => index);
-  for (let i = 1; i <= a.length; i++) {
-    const next = [i];
-    for (let j = 1; j <= b.length; j++) {
-      const substitution = row[j - 1]! + (a[i - 1] === b[j - 1] ? 0 : 1);
-      next.push(Math.min(substitution, row[j]! + 1, next[j - 1]! + 1));
-    }
-    row = next;
-  }
-  return row[b.length]!;
-}
-
 /** The name that was probably meant; undefined if none is near. */
 export function nearestName(name: string): string | undefined {
   const lower = name.toLowerCase();
@@ -70,7 +57,7 @@ export function nearestName(name: string): string | undefined {
   let best: string | undefined;
   let bestDistance = limit + 1;
   for (const candidate of [...ALL_NAMES, INCLUDE, RENAME_COMMAND, USER]) {
-    const steps = distance(lower, candidate);
+    const steps = leven(lower, candidate);
     if (steps < bestDistance) {
       best = candidate;
       bestDistance = steps;

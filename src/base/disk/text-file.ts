@@ -7,6 +7,7 @@
  *     Windows-1252, where the bytes are no UTF-8
  */
 import { readFileSync } from "node:fs";
+import { legacyHookDecode } from "@exodus/bytes/encoding-lite.js";
 
 const TAB = 9;
 const CARRIAGE_RETURN = 13;
@@ -38,7 +39,7 @@ function isBinary(bytes: Uint8Array): boolean {
 /** The text without its byte order mark. */
 export function decodeText(bytes: Uint8Array): string {
   const encoding = encodingOf(bytes);
-  const text = new TextDecoder(encoding).decode(bytes);
+  const text = legacyHookDecode(bytes, encoding);
   if (encoding !== "utf-8" || !text.includes("\ufffd")) return text;
   return isBinary(bytes) ? text : new TextDecoder("windows-1252").decode(bytes);
 }

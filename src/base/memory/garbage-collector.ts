@@ -48,12 +48,12 @@ export function trimHeap(isThorough: boolean): boolean {
 }
 
 /**
- * Bun.shrink() is deprecated, but no other call drops code that is in use. A runtime without it gets only the collection.
+ * Bun.shrink() is deprecated, but no other call drops code that is in use.
  * garbage-collector.test.ts fails if a new runtime keeps the code.
  */
 export function dropCompiled(): void {
   forced.codeDropCount++;
-  (Bun as { shrink?(): void }).shrink?.();
+  Bun.shrink();
   // Half of the memory is free only after another collection. Heartbeats leave between the two pauses.
   const collectSoon = () => setTimeout(() => collectAll(true), BETWEEN_PAUSES_MS).unref();
   setTimeout(collectSoon, 0).unref();

@@ -1,5 +1,5 @@
 /**
- * What is used of node-zookeeper-client 1.1.3, which comes without types: its client, and the parts inside that
+ * What is used of node-zookeeper-client 1.2.1, which comes without types: its client, and the parts inside that
  * zookeeper-session.ts replaces. The version is pinned exactly, since those parts are nobody's promise.
  */
 declare module "node-zookeeper-client" {

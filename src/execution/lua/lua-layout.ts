@@ -1,62 +1,70 @@
 /**
  * Where things lie in `liblua5.1.wasm` of the package wasmoon-lua5.1: Lua 5.1, compiled for 32 bits. These numbers hold for the
- * one file with this hash. For another build, read them anew from the output of `wasm2wat`.
+ * one file with this hash. For another build, read them again from the output of `wasm2wat`.
  */
-export const LUA_FILE_SHA256 = "cba969b97e8a319eba8996b5df488aed5cdd22a56f2de53b42598e474014e610";
+export const LUA_FILE_SHA256 = "8293dd63b447c3f55ea5a5d0497ae84eb1eb9182fe7b2250ae02a1442c8d2c7b";
 
-export const IMPORT_COUNT = 27;
+export const IMPORT_COUNT = 26;
 
 /** Imports that only the libraries `os` and `io` or replaced functions would call. The host's functions take their places. */
 export const HostImport = {
-  tick: 5,
-  parseNumber: 14,
-  formatNumber: 15,
-  call: 16,
-  finish: 18,
-  suspend: 22,
+  /** Takes an argument that it ignores: no import has its type. */
+  tick: 9,
+  parseNumber: 12,
+  formatNumber: 18,
+  call: 19,
+  finish: 21,
+  suspend: 25,
 } as const;
 
 /** Indexes of functions, by their names in C. */
 export const CFunction = {
-  lua_lessthan: 46,
-  lua_tonumber: 47,
-  lua_tointeger: 48,
-  lua_rawseti: 77,
-  lua_pcall: 81,
-  lua_error: 89,
-  luaL_argerror: 97,
-  l_alloc: 132,
-  luaB_pcall: 152,
-  luaG_runerror: 228,
-  luaD_throw: 231,
-  luaD_rawrunprotected: 232,
-  f_parser: 243,
-  luaC_step: 253,
-  luaO_str2d: 347,
-  luaS_newlstr: 389,
-  match: 402,
-  matchbracketclass: 411,
-  newkey: 414,
-  luaH_get: 415,
-  luaH_new: 416,
-  luaH_set: 418,
-  luaH_setnum: 419,
-  luaV_lessthan: 444,
-  memcpy: 460,
-  memchr: 490,
-  memcmp: 491,
-  sprintf: 498,
-  malloc: 535,
-  free: 538,
-  realloc: 539,
-  longjmp: 548,
+  lua_lessthan: 45,
+  lua_tonumber: 46,
+  lua_tointeger: 47,
+  lua_rawseti: 76,
+  lua_pcall: 80,
+  lua_error: 88,
+  luaL_argerror: 96,
+  l_alloc: 131,
+  luaB_pcall: 151,
+  luaG_runerror: 227,
+  luaD_throw: 230,
+  luaD_rawrunprotected: 231,
+  f_parser: 242,
+  luaC_step: 252,
+  luaO_str2d: 346,
+  luaS_newlstr: 388,
+  match: 401,
+  matchbracketclass: 410,
+  newkey: 413,
+  luaH_get: 414,
+  luaH_new: 415,
+  luaH_set: 417,
+  luaH_setnum: 418,
+  luaV_lessthan: 443,
+  luaV_concat: 446,
+  memchr: 485,
+  memcmp: 486,
+  sprintf: 493,
+  malloc: 538,
+  free: 541,
+  realloc: 542,
+  longjmp: 550,
 } as const;
 
 /** Indexes of function types: the number of i32 parameters, and whether an i32 comes back. */
-export const Signature = { ONE_TO_INT: 0, TWO: 3, TWO_TO_INT: 4, ONE: 6, NONE: 12 } as const;
+export const Signature = {
+  ONE_TO_INT: 0,
+  TWO: 2,
+  TWO_TO_INT: 3,
+  THREE: 5,
+  ONE: 6,
+  NONE: 12,
+} as const;
 
 /** Address of the word that holds the end of the C heap, which only grows. */
-export const HEAP_END = 26556;
+export const HEAP_END = 28280;
 
 export const LuaType = {
   NONE: -1,

@@ -114,7 +114,7 @@ function addTick(editor: WasmEditor): number {
     `
     ${load(Cell.THREAD)} i32.eqz br_if 0
     loop
-      call ${HostImport.tick} local.tee 1 i32.const ${Tick.SUSPEND} i32.eq
+      i32.const 0 call ${HostImport.tick} local.tee 1 i32.const ${Tick.SUSPEND} i32.eq
       if call ${HostImport.suspend} br 1 end
     end
     local.get 1 i32.const ${Tick.STOP} i32.eq local.get 0 i32.and
@@ -172,8 +172,9 @@ function meterWork(editor: WasmEditor, tick: number): void {
   );
   for (const index of [C.matchbracketclass, C.lua_lessthan, C.lua_rawseti])
     editor.prepend(index, burn(tick, "i32.const 4", true));
-  editor.prepend(
-    C.memcpy,
+  // Parameters: target, source, length.
+  const copyInSteps = editor.add(
+    Signature.THREE,
     `
     local.get 2 i32.const ${STEP_BYTES} i32.gt_u
     if loop
@@ -181,8 +182,11 @@ function meterWork(editor: WasmEditor, tick: number): void {
       local.get 2 local.get 1 i32.add i32.const ${STEP_BYTES} memory.copy
       i32.const 0 call ${tick}
       local.get 2 i32.const ${STEP_BYTES} i32.gt_u br_if 0
-    end end`,
+    end end
+    local.get 0 local.get 1 local.get 2 memory.copy`,
   );
+  for (const index of [C.luaS_newlstr, C.luaV_concat, C.realloc])
+    editor.substitute(index, "memory.copy", `call ${copyInSteps}`);
   // A table that grows, and the collector, may be suspended but not left half done.
   for (const index of [C.newkey, C.l_alloc])
     editor.prepend(index, burn(tick, "i32.const 4", false));
@@ -286,7 +290,7 @@ function useFreeLists(editor: WasmEditor, tick: number): void {
     if
       local.get 3 call ${allocate} local.tee 4 i32.eqz if i32.const 0 return end
       local.get 2 i32.eqz if local.get 4 return end
-      local.get 4 local.get 1 local.get 2 local.get 3 local.get 2 local.get 3 i32.lt_u select call ${C.memcpy} drop
+      local.get 4 local.get 1 local.get 2 local.get 3 local.get 2 local.get 3 i32.lt_u select memory.copy
     end
     ${isLarge(2)} if local.get 1 call ${C.free} local.get 4 return end
     local.get 2
@@ -301,10 +305,6 @@ function useFreeLists(editor: WasmEditor, tick: number): void {
 
 function shortenCLibrary(editor: WasmEditor): void {
   const three = "local.get 0 local.get 1 local.get 2";
-  editor.prepend(
-    C.memcpy,
-    `local.get 2 i32.const 24 i32.gt_u if ${three} memory.copy local.get 0 return end`,
-  );
   editor.prepend(
     C.sprintf,
     `${three} call ${HostImport.formatNumber} i32.const 0 i32.ge_s br_if 0`,
@@ -351,7 +351,7 @@ function compileLua(): WebAssembly.Module {
 
 let compiled: WebAssembly.Module | undefined;
 
-/** Makes an instance whose memory ends at `memoryBytes`. REQUIRES: at least 16 MiB. */
+/** Makes an instance whose memory ends at `memoryBytes`. REQUIRES: at least 21 MiB. */
 export function instantiateLua(host: LuaImports, memoryBytes: number): LuaExports {
   compiled ??= compileLua();
   const panic = (): never => {
