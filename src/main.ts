@@ -1,5 +1,5 @@
 /**
- * The composition root: configuration → lock → store → server, and the signals that end it.
+ * The composition root: configuration → lock → store → server, and the signals that end it. app/launch starts the other subcommands.
  *
  *   bun src/main.ts [config-file] [--directive value …]      the server
  *   bun src/main.ts server [config-file] …                   the same; also redis-server and valkey-server
@@ -14,11 +14,12 @@
  *   bun src/main.ts cli | cluster | bench | import …         tools that talk to servers (src/tools)
  */
 
-import { existsSync, mkdtempSync, rmSync, statSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join, resolve as resolvePath } from "node:path";
+import { existsSync } from "node:fs";
+import { resolve as resolvePath } from "node:path";
 import packageJson from "../package.json" with { type: "json" };
 import { gatewayHelp } from "./app/gateway/gateway-config.ts";
+import { LAUNCHERS } from "./app/launch/launchers.ts";
+import { COMMAND, EXIT_FAILURE, onStopRequest, randomBytes } from "./app/launch/own-process.ts";
 import { takeDirectory } from "./app/node/data-directory.ts";
 import { divideMemory } from "./app/node/memory-plan.ts";
 import { openRing } from "./app/node/multiplexing.ts";
@@ -54,15 +55,10 @@ import { passRedisFiles } from "./migration/load/first-start.ts";
 import { openTablesMax } from "./server/ports/admission.ts";
 import { PoisonedFrameError } from "./wal/frame.ts";
 
-/** A service manager may signal the whole process group, so one request to stop arrives twice. */
-const SECOND_SIGNAL_AFTER_MS = 500;
-const EXIT_FAILURE = 1;
 /** Compose files and manifests for Redis's images have these as the first word. */
 const SERVER_NAMES = /(^|\/)(redis|valkey)-server$/;
-/** How the program is started, as help and hints show it: the launcher says what it is called. */
-const COMMAND = process.env["DKV_COMMAND"] ?? "dkv";
 
-/** The node that `config` describes. Its parts are made here, from the real clock, disk and network. */
+/** Starts the node that `config` describes, on the real clock, disk and network. */
 async function startNode(config: Config, parts: NodeParts): Promise<RunningNode> {
   const warmUp = new WarmUp(parts, parts.logger.child("server"));
   if (!config.get("cluster-enabled"))
@@ -109,30 +105,14 @@ async function startGateway(
   return GatewayServer.start(parts, settings, coordinator);
 }
 
-/** Loaded only where it is asked for: a server without it starts sooner. */
+/** Imports the HTTP code only if the port is on: a server without it starts sooner. */
 async function openHttpPort(options: HttpPortOptions): Promise<HttpPort | undefined> {
   if (options.config.get("http-port") === 0) return undefined;
   const { openConsolePort } = await import("./console/console-port.ts");
   return openConsolePort(options);
 }
 
-/** `stop` is called once; who asks again later does not want to wait. What asks for it, besides signals. */
-function onStopRequest(clock: Clock, stop: (signal?: string) => void): () => void {
-  let sinceMs = 0;
-  const request = (signal?: string): void => {
-    if (sinceMs === 0) {
-      sinceMs = clock.monotonicMs();
-      stop(signal);
-    } else if (clock.monotonicMs() - sinceMs > SECOND_SIGNAL_AFTER_MS) process.exit(EXIT_FAILURE);
-  };
-  process.on("SIGTERM", request);
-  process.on("SIGINT", request);
-  return request;
-}
-
-const randomBytes = (bytes: number) => crypto.getRandomValues(new Uint8Array(bytes));
-
-/** Undefined: nothing is to be told. */
+/** Returns undefined if no service manager waits for notifications. */
 function findServiceManager(config: Config): ServiceManager | undefined {
   const mode = config.get("supervised");
   const socketName = process.env["NOTIFY_SOCKET"] ?? "";
@@ -140,7 +120,7 @@ function findServiceManager(config: Config): ServiceManager | undefined {
   return new ServiceManager(socketName);
 }
 
-/** What others see of the process besides its ports. */
+/** Writes the pidfile. Returns a function that sends a state to the service manager. */
 function announceProcess(config: Config, log: Logger): (state: string) => void {
   const pidPath = config.get("pidfile");
   try {
@@ -221,9 +201,9 @@ async function serve(
   const stop = async (): Promise<void> => {
     log.info({}, "stopping");
     tlsSetup?.stop();
-    // Probes say so until the end.
+    // The probes report the stop until it ends.
     await http?.drain();
-    // Nothing has been promised to anybody before it is ready.
+    // A node that is not ready yet has acknowledged nothing, so it needs no stop.
     await node?.stop();
     http?.stop();
     if (restarting === "without data") giveUpData(fileSystem, directory);
@@ -271,162 +251,6 @@ async function serve(
   reportReady();
 }
 
-/** Output that goes nowhere ends a tool: silently when its reader has seen enough, as `head` has. */
-function endUnread(error: NodeJS.ErrnoException): never {
-  if (error.code !== "EPIPE") process.stderr.write(`dkv: cannot write: ${error.message}\n`);
-  process.exit(EXIT_FAILURE);
-}
-
-/** Resolves when all that was written has been taken. An end waits for that; an empty write does not. */
-function endOutput(output: NodeJS.WriteStream): Promise<void> {
-  return new Promise((resolve) => output.end(resolve));
-}
-
-/**
- * What follows is loaded only when it is asked for: a server has no use for it. Ends the process: what a tool has begun,
- * such as a connection to where nobody answers, may outlive it.
- */
-async function runTool(argv: readonly string[]): Promise<never> {
-  const { runTool: run } = await import("./tools/run-tool.ts");
-  const { toolEnvironment } = await import("./app/tool-environment.ts");
-  const parts = { command: COMMAND, variables: process.env, random: Math.random };
-  process.stdout.on("error", endUnread);
-  const status = await run(argv, toolEnvironment(parts));
-  await Promise.all([process.stdout, process.stderr].map(endOutput));
-  process.exit(status);
-}
-
-async function check(argv: readonly string[]): Promise<void> {
-  const { runCheck } = await import("./app/directory/check-command.ts");
-  process.exitCode = await runCheck(argv, {
-    fileSystem: new DiskFileSystem(),
-    clock: new SystemClock(),
-    stdout: process.stdout,
-    stderr: process.stderr,
-    command: COMMAND,
-  });
-}
-
-async function repair(argv: readonly string[]): Promise<void> {
-  const { EXIT_REFUSED, runRepair } = await import("./app/directory/repair-command.ts");
-  // A reader that has seen enough, as `head` has, changes neither the repair nor its exit status.
-  process.stdout.on("error", () => undefined);
-  process.exitCode = await runRepair(argv, {
-    clock: new SystemClock(),
-    fileSystem: new DiskFileSystem(),
-    stdout: process.stdout,
-    stderr: process.stderr,
-    command: COMMAND,
-    userId: process.geteuid!(),
-    ownerOf: (path) => statSync(path).uid,
-  });
-  // A store whose disk has failed still has its timers.
-  if (process.exitCode === EXIT_REFUSED) await endOutput(process.stderr).then(() => process.exit());
-}
-
-/** Returns what the commands that copy data get of this process. The first signal lets such a command clean up. */
-function dataCommandEnvironment() {
-  const clock = new SystemClock();
-  const stop = new AbortController();
-  onStopRequest(clock, () => stop.abort());
-  // A reader that has seen enough does not end the command. An export learns of a failed write from its callback.
-  for (const output of [process.stdout, process.stderr]) output.on("error", () => undefined);
-  return {
-    clock,
-    randomBytes,
-    fileSystem: new DiskFileSystem(),
-    processMemory: new SystemProcessMemory(),
-    stdout: process.stdout,
-    stderr: process.stderr,
-    command: COMMAND,
-    signal: stop.signal,
-    variables: process.env,
-    zone: Temporal.Now.timeZoneId(),
-  };
-}
-
-async function exportData(argv: readonly string[]): Promise<void> {
-  const { runExport } = await import("./app/directory/export-command.ts");
-  const status = await runExport(argv, dataCommandEnvironment());
-  await endOutput(process.stderr);
-  process.exit(status);
-}
-
-async function restore(argv: readonly string[]): Promise<never> {
-  const { runRestore } = await import("./app/backup/restore-command.ts");
-  const status = await runRestore(argv, {
-    ...dataCommandEnvironment(),
-    userId: process.geteuid!(),
-    ownerOf: (path) => statSync(path).uid,
-  });
-  await Promise.all([process.stdout, process.stderr].map(endOutput));
-  process.exit(status);
-}
-
-/** Ends the process: an attempt to connect may outlive the command. */
-async function users(argv: readonly string[]): Promise<never> {
-  const { runUsers } = await import("./app/directory/users-command.ts");
-  const status = await runUsers(argv, {
-    fileSystem: new DiskFileSystem(),
-    clock: new SystemClock(),
-    stdout: process.stdout,
-    stderr: process.stderr,
-    command: COMMAND,
-    variables: process.env,
-    userId: process.geteuid!(),
-    ownerOf: (path) => statSync(path).uid,
-    random: Math.random,
-  });
-  await Promise.all([process.stdout, process.stderr].map(endOutput));
-  process.exit(status);
-}
-
-async function backup(argv: readonly string[]): Promise<never> {
-  const { runBackup } = await import("./app/backup/backup-command.ts");
-  const status = await runBackup(argv, dataCommandEnvironment());
-  await Promise.all([process.stdout, process.stderr].map(endOutput));
-  process.exit(status);
-}
-
-/** It goes with this process, however that ends by itself. */
-function makeTemporaryDirectory(): string {
-  const directory = mkdtempSync(join(tmpdir(), "dkv-playground-"));
-  process.on("exit", () => rmSync(directory, { recursive: true, force: true }));
-  return directory;
-}
-
-/** Loaded only here, too. Ends the process: what the nodes have begun may outlive them. */
-async function playground(argv: readonly string[]): Promise<never> {
-  const { runPlayground } = await import("./app/playground/playground-command.ts");
-  const clock = new SystemClock();
-  const status = await runPlayground(argv, {
-    ...{ clock, fileSystem: new DiskFileSystem(), host: new SystemHost(), random: randomBytes },
-    processMemory: new SystemProcessMemory(),
-    ...{ stdout: process.stdout, stderr: process.stderr, command: COMMAND },
-    makeTemporaryDirectory,
-    onStop: (listener) => onStopRequest(clock, listener),
-    onLine: (listener) => process.stdin.on("data", listener),
-  });
-  process.exit(status);
-}
-
-const SUBCOMMANDS: Readonly<Record<string, (argv: readonly string[]) => Promise<void>>> = {
-  server: ([, ...argv]) => startServer(argv),
-  gateway: ([, ...argv]) => startServer(argv, "gateway"),
-  check: ([, ...argv]) => check(argv),
-  repair: ([, ...argv]) => repair(argv),
-  users: ([, ...argv]) => users(argv),
-  cli: runTool,
-  cluster: runTool,
-  bench: runTool,
-  import: runTool,
-  export: ([, ...argv]) => exportData(argv),
-  restore: ([, ...argv]) => restore(argv),
-  verify: runTool,
-  backup: ([, ...argv]) => backup(argv),
-  playground: ([, ...argv]) => playground(argv),
-};
-
 /** Removes the first argument that may be a secret from the list of processes, and all after it. */
 function hideSecrets(argv: readonly string[]): void {
   const first = firstSecretIn(argv);
@@ -437,12 +261,13 @@ function main(argv: readonly string[]): Promise<void> {
   const [name = ""] = argv;
   if (name === "help") return startServer(["--help"]);
   if (SERVER_NAMES.test(name)) return startServer(argv.slice(1));
-  if (Object.hasOwn(SUBCOMMANDS, name)) {
-    if (name !== "server" && name !== "gateway") hideSecrets(argv);
-    return SUBCOMMANDS[name]!(argv);
+  if (name === "server" || name === "gateway") return startServer(argv.slice(1), name);
+  if (Object.hasOwn(LAUNCHERS, name)) {
+    hideSecrets(argv);
+    return LAUNCHERS[name]!(argv);
   }
   if (/^[a-z]+$/.test(name) && !existsSync(name)) {
-    const names = Object.keys(SUBCOMMANDS).join(", ");
+    const names = ["server", "gateway", ...Object.keys(LAUNCHERS)].join(", ");
     throw new StartupError(
       `the first argument is neither a command nor a configuration file.\nCommands: ${names}; see ${COMMAND} --help`,
     );
@@ -450,7 +275,7 @@ function main(argv: readonly string[]): Promise<void> {
   return startServer(argv);
 }
 
-/** What to do about a start that has failed, as the end of a sentence. */
+/** Returns the advice for a failed start, as the end of a sentence. */
 async function adviceFor(error: Error, directory: string): Promise<string> {
   if (error instanceof PoisonedFrameError) {
     const { repairCommandLine } = await import("./app/directory/repair-report.ts");

@@ -63,9 +63,9 @@ test(`no code file is longer than ${LINES_MAX} lines`, () => {
   expect(long).toEqual([]);
 });
 
-describe("outside src/base, src/config, src/main.ts and the browser's src/console/page", () => {
+describe("outside src/base, src/config, src/main.ts, src/app/launch and the browser's src/console/page", () => {
   const inner = SOURCES.filter(
-    (name) => !/^src\/(base\/|config\/|console\/page\/|main\.ts$)/.test(name),
+    (name) => !/^src\/(base\/|config\/|app\/launch\/|console\/page\/|main\.ts$)/.test(name),
   );
   const forbidden: [string, RegExp][] = [
     ["time", /\bnew Date\b|\bDate\.|\bperformance\.now\b|\bBun\.nanoseconds\b|\bprocess\.hrtime\b/],
