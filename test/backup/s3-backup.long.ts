@@ -7,6 +7,7 @@ import { randomBytes } from "node:crypto";
 import * as fs from "node:fs";
 import * as os from "node:os";
 import * as path from "node:path";
+import { type Condition, makeUntil } from "../../scripts/start/waiting.ts";
 import type { ObjectStore } from "../../src/backup/objects/object-store.ts";
 import { openObjects } from "../../src/backup/objects/open-objects.ts";
 import { readCatalog } from "../../src/backup/repository/catalog.ts";
@@ -99,17 +100,12 @@ describe.each(S3_SERVERS)("an encrypted backup in %s", (_, start) => {
     await Bun.sleep(5);
   }
 
-  async function until(isSo: () => boolean | Promise<boolean>): Promise<void> {
-    const endMs = performance.now() + WAIT_MS_MAX;
-    while (!(await isSo())) {
-      if (performance.now() > endMs) throw new Error(`not in time: ${isSo}\n${server.output}`);
-      await Bun.sleep(500);
-    }
-  }
+  const until = (what: string, isSo: Condition) =>
+    makeUntil(WAIT_MS_MAX, 500)(what, isSo, () => server.output);
 
   /** Waits until the repository can restore all writes so far. Returns the number of gaps. */
   async function untilRestorable(): Promise<number> {
-    await until(async () => (await askText(client, "SAVE")) === "+OK");
+    await until("SAVE succeeds", async () => (await askText(client, "SAVE")) === "+OK");
     return Number(/backup_gaps:(\d+)/.exec(await askText(client, "INFO", "persistence"))![1]);
   }
 
@@ -183,14 +179,16 @@ describe.each(S3_SERVERS)("an encrypted backup in %s", (_, start) => {
       const isListing = url.searchParams.has("list-type");
       mock.answers = [isListing ? { status: 200, body: empty } : s3Error(404, "NoSuchKey")];
     };
-    await until(async () => (await askText(client, "SAVE")).includes("has no repository"));
+    await until("SAVE misses the repository", async () =>
+      (await askText(client, "SAVE")).includes("has no repository"),
+    );
     methods.clear();
-    await until(async () => (await trial()) === "missing");
+    await until("the trial misses it", async () => (await trial()) === "missing");
     expect(await askText(client, "SAVE")).toContain("has no repository");
     expect([...methods]).toEqual(["GET"]);
     isElsewhere = false;
-    await until(async () => (await trial()) === "ok");
-    await until(async () => (await askText(client, "SAVE")) === "+OK");
+    await until("the trial passes", async () => (await trial()) === "ok");
+    await until("SAVE succeeds", async () => (await askText(client, "SAVE")) === "+OK");
     expect(await objects.list("TRIAL")).toEqual([]);
   });
 
@@ -199,13 +197,15 @@ describe.each(S3_SERVERS)("an encrypted backup in %s", (_, start) => {
     mock.otherwise = BUSY;
     await write(1000);
     await note("in the outage");
-    await until(() => server.output.includes(`${REPOSITORY} at ${mock.endpoint}: HTTP 503`));
+    await until("the failure is logged", () =>
+      server.output.includes(`${REPOSITORY} at ${mock.endpoint}: HTTP 503`),
+    );
     await write(40_000);
     const logBytes = () =>
       [...new Bun.Glob("**/*.log").scanSync({ cwd: inScratch("data"), absolute: true })]
         .map((file) => fs.statSync(file, { throwIfNoEntry: false })?.size ?? 0)
         .reduce((sum, bytes) => sum + bytes);
-    await until(() => logBytes() < 20 * MIB);
+    await until("the log is cut", () => logBytes() < 20 * MIB);
     mock.otherwise = "pass";
     await untilRestorable();
     await write(100);

@@ -8,6 +8,7 @@ import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { appendFileSync, mkdirSync, mkdtempSync, rmSync, statfsSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { makeUntil } from "../../scripts/start/waiting.ts";
 import { askAll as askServer } from "../support/dkv-cluster.ts";
 import { DkvProcess } from "../support/dkv-process.ts";
 import {
@@ -157,14 +158,7 @@ function canMount(): boolean {
 
 const whyNoMount = canMount() ? "" : " (skipped: only root may mount a small disk)";
 
-async function until(what: () => Promise<boolean>, waitMs: number): Promise<boolean> {
-  const deadline = performance.now() + waitMs;
-  while (performance.now() < deadline) {
-    if (await what()) return true;
-    await Bun.sleep(100);
-  }
-  return false;
-}
+const until = makeUntil(60_000, 100);
 
 describe.skipIf(whyNoMount !== "")(`a full disk${whyNoMount}`, () => {
   let disk: string;
@@ -188,13 +182,13 @@ describe.skipIf(whyNoMount !== "")(`a full disk${whyNoMount}`, () => {
         writeFileSync(ballast, Buffer.alloc(FILL_BYTES));
         const set = (value: string) => ask(connection, "SET", "key", value);
         const isRefused = async () => String(await set("while")).startsWith("-MISCONF");
-        expect(await until(isRefused, 60_000)).toBe(true);
+        await until("writes are refused", isRefused);
         const held = String(await ask(connection, "GET", "key"));
         expect(["before", "while"]).toContain(held);
         expect(await set("refused")).toStartWith("-MISCONF");
         expect(await ask(connection, "GET", "key")).toBe(held);
         rmSync(ballast);
-        expect(await until(async () => (await set("after")) === "OK", 60_000)).toBe(true);
+        await until("a write succeeds", async () => (await set("after")) === "OK");
         expect(await ask(connection, "GET", "key")).toBe("after");
       } finally {
         connection.close();
@@ -232,7 +226,7 @@ describe.skipIf(whyNoMount !== "")(`a full disk${whyNoMount}`, () => {
         connection = await RawConnection.open(server.port);
         expect(await ask(connection, "GET", `key-${count - 1}`)).toBe(value(count - 1));
         rmSync(ballast);
-        expect(await until(async () => !(await isRefused()), 60_000)).toBe(true);
+        await until("writes are accepted", async () => !(await isRefused()));
         for (let i = 0; i < count; i++)
           expect(await ask(connection, "GET", `key-${i}`)).toBe(value(i));
       } finally {
@@ -272,7 +266,7 @@ describe.skipIf(whyNoMount !== "")(`a full disk${whyNoMount}`, () => {
         }
         expect(await askAll("EXISTS key-0 key-1", "FLUSHALL", "DBSIZE")).toEqual([0, "OK", 0]);
         for (let i = 0; i < INODES; i++) rmSync(join(folder, `${i}`), { force: true });
-        expect(await until(async () => (await askAll("SET a b"))[0] === "OK", 60_000)).toBe(true);
+        await until("a write succeeds", async () => (await askAll("SET a b"))[0] === "OK");
       } finally {
         await server.kill();
         rmSync(folder, { recursive: true });

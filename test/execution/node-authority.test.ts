@@ -1,5 +1,6 @@
 /** A node of a cluster whose role, lease and quorum change while clients wait for it. */
 import { afterEach, beforeEach, expect, test } from "bun:test";
+import { makeUntil } from "../../scripts/start/waiting.ts";
 import { encodeRequest, RawConnection } from "../support/raw-connection.ts";
 import { type ClusterMember, StaticCluster, slotOfKey } from "../support/static-cluster.ts";
 import { partsOf } from "../support/store-parts.ts";
@@ -37,17 +38,14 @@ async function silence(): Promise<boolean> {
 let pending: Promise<Uint8Array | undefined> | undefined;
 const late = async (): Promise<string> => Buffer.from((await pending)!).toString();
 
-async function until(isDone: () => boolean): Promise<void> {
-  for (let round = 0; !isDone() && round < 500; round++) await Bun.sleep(10);
-  expect(isDone()).toBe(true);
-}
+const until = makeUntil(60_000, 10);
 
 test("a read whose lease has lapsed is answered once a round confirms it", async () => {
   send("SET", "k", "v");
   expect(await answer()).toBe("+OK\r\n");
   node.authority.isLeaseValid = false;
   send("GET", "k");
-  await until(() => node.authority.rounds.length > 0);
+  await until("a round", () => node.authority.rounds.length > 0);
   expect(await silence()).toBe(true);
   node.authority.rounds[0]!(true);
   expect(await late()).toBe("$1\r\nv\r\n");
@@ -59,7 +57,7 @@ test("one round confirms all reads of a turn, and PING waits for none", async ()
   expect(await answer()).toBe("+PONG\r\n");
   expect(node.authority.rounds).toHaveLength(0);
   for (const key of ["a", "b", "c"]) send("EXISTS", key);
-  await until(() => node.authority.rounds.length > 0);
+  await until("a round", () => node.authority.rounds.length > 0);
   node.authority.rounds[0]!(true);
   for (let count = 0; count < 3; count++) expect(await answer()).toBe(":0\r\n");
 });
@@ -72,11 +70,11 @@ test("without a quorum a few rounds are under way, however many reads come, and 
     await Bun.sleep(1);
   }
   const { rounds } = node.authority;
-  await until(() => rounds.length > 1);
+  await until("the next round", () => rounds.length > 1);
   const underWay = rounds.length;
   expect(underWay).toBeLessThan(10);
   for (const end of rounds.slice()) end(true);
-  await until(() => rounds.length > underWay);
+  await until("the next round", () => rounds.length > underWay);
   for (const end of rounds.slice(underWay)) end(true);
   for (let count = 0; count < reads; count++) expect(await answer()).toBe(":0\r\n");
   expect(rounds.length).toBe(underWay + 1);
@@ -85,7 +83,7 @@ test("without a quorum a few rounds are under way, however many reads come, and 
 test("a write that finds nothing to do is a read: it waits for its round", async () => {
   node.authority.isLeaseValid = false;
   send("SET", "k", "v", "XX");
-  await until(() => node.authority.rounds.length > 0);
+  await until("a round", () => node.authority.rounds.length > 0);
   expect(await silence()).toBe(true);
   node.authority.rounds[0]!(true);
   expect(await late()).toBe("$-1\r\n");
@@ -94,7 +92,7 @@ test("a write that finds nothing to do is a read: it waits for its round", async
 test("read-mode quorum confirms every read", async () => {
   node.config.set([["read-mode", "quorum"]]);
   send("GET", "k");
-  await until(() => node.authority.rounds.length > 0);
+  await until("a round", () => node.authority.rounds.length > 0);
   expect(await silence()).toBe(true);
   node.authority.rounds[0]!(true);
   expect(await late()).toBe("$-1\r\n");
@@ -135,7 +133,7 @@ test("at a step-down reads are to be tried again, writes are unknown unless a su
     ["EXEC"],
   ])
     send(...words);
-  await until(() => node.authority.rounds.length > 0);
+  await until("a round", () => node.authority.rounds.length > 0);
   await node.server.suspend();
   node.config.set([["cluster-quorum-timeout", "100"]]);
   const replies = [];
@@ -158,7 +156,7 @@ test("at a step-down reads are to be tried again, writes are unknown unless a su
 test("a server that stops answers a write that is not confirmed, before it closes the connection", async () => {
   node.authority.isLeaseValid = false;
   send("INCR", "a");
-  await until(() => node.authority.rounds.length > 0);
+  await until("a round", () => node.authority.rounds.length > 0);
   const stopped = node.server.stop();
   cluster.clock.shiftMs += 5000;
   expect(await answer()).toStartWith("-UNKNOWN ");
@@ -168,7 +166,7 @@ test("a server that stops answers a write that is not confirmed, before it close
 test("a round that ends after the step-down answers nothing", async () => {
   node.authority.isLeaseValid = false;
   send("GET", "a");
-  await until(() => node.authority.rounds.length > 0);
+  await until("a round", () => node.authority.rounds.length > 0);
   await node.server.suspend();
   expect(await answer()).toStartWith("-TRYAGAIN ");
   node.authority.rounds[0]!(false);
@@ -212,7 +210,7 @@ test("what CLUSTER shows of the keys is read data: it waits for the lease, and f
   ]) {
     const rounds = node.authority.rounds.length;
     send("CLUSTER", ...words);
-    await until(() => node.authority.rounds.length > rounds);
+    await until("the next round", () => node.authority.rounds.length > rounds);
     expect(await silence()).toBe(true);
     node.authority.rounds[rounds]!(true);
     expect(await late()).toEndWith(words[0] === "COUNTKEYSINSLOT" ? ":1\r\n" : "k\r\n");
@@ -232,7 +230,7 @@ test("what a monitor has asked for itself is withdrawn, too", async () => {
   }
   node.authority.isLeaseValid = false;
   send("GET", "k");
-  await until(() => node.authority.rounds.length > 0);
+  await until("a round", () => node.authority.rounds.length > 0);
   await node.server.suspend();
   expect(await answer()).toStartWith("-TRYAGAIN ");
   node.server.resume(node.store);

@@ -1,6 +1,7 @@
 /** Long replies on the nodes of a cluster, whose memory the tests take themselves. */
 
 import { afterAll, beforeAll, beforeEach, expect, test } from "bun:test";
+import { makeUntil } from "../../scripts/start/waiting.ts";
 import type { MemoryAccount } from "../../src/base/memory/memory-account.ts";
 import { askText, askValue, encodeRequest, nextValue } from "../support/raw-connection.ts";
 import { takeMemory } from "../support/taken-memory.ts";
@@ -19,9 +20,7 @@ beforeAll(async () => {
 afterAll(() => fixture.cluster.stop(), TIMEOUT_MS);
 beforeEach(() => fixture.renew());
 
-async function until(isSo: () => boolean): Promise<void> {
-  while (!isSo()) await Bun.sleep(1);
-}
+const until = makeUntil(60_000, 1);
 
 test(
   "the owner refuses too long a reply to a forwarded command, and goes on",
@@ -30,7 +29,7 @@ test(
     expect(await askValue(client, "SADD", fixture.there, LONG)).toBe(1);
     expect(await askText(client, "SRANDMEMBER", fixture.there, "-2000")).toStartWith("-OOM");
     expect(await askValue(client, "SRANDMEMBER", fixture.there, "-20")).toHaveLength(20);
-    await until(() => budgets[1]!.heldBytes === 0);
+    await until("nothing is held", () => budgets[1]!.heldBytes === 0);
   },
   TIMEOUT_MS,
 );
@@ -46,7 +45,7 @@ test.each([
     for (let i = 0; i < 40; i++) await askValue(client, "RPUSH", fixture.here, LONG);
     const giveBack = takeMemory(account);
     client.send(encodeRequest(wordsOf(fixture.here)));
-    await until(() => account.awaitedBytes > 0);
+    await until("memory is awaited", () => account.awaitedBytes > 0);
     expect(await askValue(other, "LLEN", fixture.here)).toBe(40);
     giveBack();
     expect(await nextValue(client)).toHaveLength(30);
@@ -64,7 +63,7 @@ test(
     for (let i = 0; i < 30; i++) await askValue(client, "RPUSH", fixture.here, LONG);
     const giveBack = takeMemory(account);
     client.send(encodeRequest(["BLMPOP", "0", "1", fixture.here, "LEFT", "COUNT", "30"]));
-    await until(() => account.awaitedBytes > 0);
+    await until("memory is awaited", () => account.awaitedBytes > 0);
     await askValue(other, "DEL", fixture.here);
     giveBack();
     while (!(await askText(other, "INFO", "clients")).includes("blocked_clients:1"));
@@ -123,7 +122,7 @@ test("a script that has waited for the memory of a call's reply returns a short 
     "1",
     fixture.here,
   );
-  await until(() => account.waitingCount > 0);
+  await until("a reply waits", () => account.waitingCount > 0);
   giveBack();
   expect([await reply, account.heldBytes]).toEqual([30, 0]);
 });
@@ -136,7 +135,7 @@ test("a blocked client whose wait ends while it waits for memory is served again
   while (!(await askText(other, "INFO", "clients")).includes("blocked_clients:1"));
   using _ = { [Symbol.dispose]: takeMemory(account, 1_100_000) };
   await askValue(other, "RENAME", source, fixture.here);
-  await until(() => account.waitingCount > 0);
+  await until("a reply waits", () => account.waitingCount > 0);
   await askValue(other, "CLIENT", "UNBLOCK", `${id}`);
   expect([await reply, await askValue(client, "LLEN", fixture.here), account.waitingCount]).toEqual(
     [null, 30, 0],

@@ -2,6 +2,7 @@ import { afterAll, describe, expect, test } from "bun:test";
 import { once } from "node:events";
 import { readlinkSync } from "node:fs";
 import { connect } from "node:net";
+import { makeUntil } from "../../../scripts/start/waiting.ts";
 import { IoUring } from "../../../src/base/ring/io-uring.ts";
 import type { RingSocket } from "../../../src/base/ring/ring-socket.ts";
 import { SocketRing } from "../../../src/base/ring/socket-ring.ts";
@@ -13,9 +14,7 @@ const MIB = 1024 * 1024;
 const PERIOD = Buffer.from(Array.from({ length: 251 }, (_, i) => i));
 const PATTERN = Buffer.alloc(MIB, PERIOD);
 
-async function until(isDone: () => boolean): Promise<void> {
-  while (!isDone()) await Bun.sleep(1);
-}
+const until = makeUntil(60_000, 1);
 
 let ring: SocketRing | undefined;
 let onAdopted: (socket: RingSocket) => void;
@@ -76,13 +75,13 @@ describe.skipIf(whyNoRing !== "")(`RingSocket${whyNoRing}`, () => {
   test("sends short and long writes in order to a half-closed peer", async () => {
     const { socket, peer, events, readAll } = await pair();
     peer.end();
-    await until(() => events.pop() === "end");
+    await until("the end", () => events.pop() === "end");
     const received = readAll();
     let end = 0;
     for (const pieceBytes of [3000, 100_000, QUEUED_BYTES_MAX + 1]) {
       end += socket.write(PATTERN, end % PERIOD.length, 7);
       end = fill(socket, end, pieceBytes);
-      await until(() => events.pop() === "drain");
+      await until("a drain", () => events.pop() === "drain");
     }
     socket.end();
     expect((await received).equals(Buffer.alloc(end, PERIOD))).toBe(true);
@@ -92,11 +91,11 @@ describe.skipIf(whyNoRing !== "")(`RingSocket${whyNoRing}`, () => {
     const { socket, peer, chunks, events } = await pair();
     socket.pause();
     peer.end(PATTERN);
-    await until(() => socket.heldBytes > 0);
+    await until("bytes are held", () => socket.heldBytes > 0);
     expect(socket.heldBytes).toBeLessThanOrEqual(8192);
     expect(chunks).toEqual([]);
     socket.resume();
-    await until(() => events.includes("end"));
+    await until("the end", () => events.includes("end"));
     expect(Buffer.concat(chunks).equals(PATTERN)).toBe(true);
     socket.end();
   });
@@ -106,11 +105,11 @@ describe.skipIf(whyNoRing !== "")(`RingSocket${whyNoRing}`, () => {
     if (state !== "reading") {
       socket.pause();
       peer.write("x");
-      await until(() => socket.heldBytes > 0);
+      await until("bytes are held", () => socket.heldBytes > 0);
     }
     if (state === "blocked") fill(socket, 0, 100_000);
     peer.resetAndDestroy();
-    await until(() => events.includes("close"));
+    await until("the close", () => events.includes("close"));
     expect(socket.heldBytes).toBe(0);
   });
 
@@ -127,7 +126,7 @@ describe.skipIf(whyNoRing !== "")(`RingSocket${whyNoRing}`, () => {
     for (let i = 0; i < 300; i++) pairs.push(await pair());
     const bytesOf = (i: number) => PATTERN.subarray(i, 1 + 65 * i);
     for (const [i, { peer }] of pairs.entries()) peer.end(bytesOf(i));
-    await until(() => pairs.every(({ events }) => events.includes("end")));
+    await until("all have ended", () => pairs.every(({ events }) => events.includes("end")));
     for (const [i, { socket, chunks }] of pairs.entries()) {
       expect(Buffer.concat(chunks).equals(bytesOf(i))).toBe(true);
       socket.end();

@@ -6,6 +6,7 @@ import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { type Condition, makeUntil } from "../../../scripts/start/waiting.ts";
 import { whyNoZookeeper, Zookeeper } from "../../support/zookeeper.ts";
 import { NodeProcess } from "./spawned-node.ts";
 
@@ -25,16 +26,10 @@ let directory = "";
 let nodes: NodeProcess[] = [];
 const acknowledged = new Map<string, string>();
 
-async function until(what: string, isSo: () => Promise<boolean>): Promise<void> {
-  const start = performance.now();
-  while (!(await isSo())) {
-    if (performance.now() - start > WAIT_MS_MAX) {
-      const words = nodes.map(({ lastWords }) => lastWords).join("\n\n");
-      throw new Error(`not in time: ${what}\n${words}`);
-    }
-    await Bun.sleep(20);
-  }
-}
+const until = (what: string, isSo: Condition) =>
+  makeUntil(WAIT_MS_MAX, 20)(what, isSo, () =>
+    nodes.map(({ lastWords }) => lastWords).join("\n\n"),
+  );
 
 async function findWriter(): Promise<NodeProcess> {
   let writer: NodeProcess | undefined;

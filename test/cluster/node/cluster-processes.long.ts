@@ -3,6 +3,7 @@ import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "
 import { cpSync, existsSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { type Condition, makeUntil } from "../../../scripts/start/waiting.ts";
 import { whyNoZookeeper, Zookeeper } from "../../support/zookeeper.ts";
 import { NodeProcess } from "./spawned-node.ts";
 
@@ -16,17 +17,10 @@ const SESSION_MS = 2000;
 
 setDefaultTimeout(120_000);
 
-async function until(what: string, isSo: () => Promise<boolean>): Promise<number> {
-  const start = performance.now();
-  while (!(await isSo())) {
-    if (performance.now() - start > WAIT_MS_MAX) {
-      const words = nodes.map(({ lastWords }) => lastWords).join("\n\n");
-      throw new Error(`not in time: ${what}\n${words}`);
-    }
-    await Bun.sleep(10);
-  }
-  return performance.now() - start;
-}
+const until = (what: string, isSo: Condition) =>
+  makeUntil(WAIT_MS_MAX, 10)(what, isSo, () =>
+    nodes.map(({ lastWords }) => lastWords).join("\n\n"),
+  );
 
 let zookeeper: Zookeeper;
 let zookeeperAddress = "";

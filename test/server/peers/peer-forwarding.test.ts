@@ -1,5 +1,6 @@
 /** Units over the peer port: their format, limits, order, and what becomes of clients and links that end. */
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from "bun:test";
+import { makeUntil } from "../../../scripts/start/waiting.ts";
 import {
   CHANNEL_REQUESTS,
   EntryReader,
@@ -120,13 +121,7 @@ describe("over the peer port", () => {
   });
 
   const watches = () => cluster.nodesOf(1)[0]!.server.context.watchedKeys.count;
-  const until = async (what: string, isSo: () => boolean): Promise<void> => {
-    const deadline = performance.now() + 20_000;
-    while (!isSo()) {
-      if (performance.now() > deadline) throw new Error(`it never came: ${what}`);
-      await Bun.sleep(1);
-    }
-  };
+  const until = makeUntil(20_000, 1);
 
   test("a command too large is not sent, and its client told; others go their way", async () => {
     const connection = await fixture.named();

@@ -3,6 +3,7 @@ import { afterAll, beforeAll, beforeEach, expect, test } from "bun:test";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { Redis } from "ioredis";
+import { makeUntil } from "../../../scripts/start/waiting.ts";
 import { DkvProcess } from "../../support/dkv-process.ts";
 
 const LIMIT_BYTES = 4 << 20;
@@ -37,9 +38,7 @@ const names = (prefix: string, count: number) =>
 const field = async (name: string) =>
   Number(new RegExp(`\\b${name}:(\\d+)`).exec(await client.info("everything"))![1]);
 
-async function until(isTrue: () => Promise<boolean>): Promise<void> {
-  while (!(await isTrue())) await Bun.sleep(10);
-}
+const until = makeUntil(120_000, 10);
 
 async function write(keys: readonly string[], ...options: string[]): Promise<void> {
   for (let at = 0; at < keys.length; at += 20)
@@ -51,7 +50,7 @@ async function write(keys: readonly string[], ...options: string[]): Promise<voi
 /** Sets the limit, and waits until the data is below the mark at which a round begins. */
 async function shrink(): Promise<void> {
   await configure("max-data", `${LIMIT_BYTES}`);
-  await until(async () => (await field("data_bytes")) < 0.86 * LIMIT_BYTES);
+  await until("the data has shrunk", async () => (await field("data_bytes")) < 0.86 * LIMIT_BYTES);
 }
 
 beforeAll(start);
@@ -113,10 +112,12 @@ test.each(["volatile-random", "noeviction"])(
     await write(names("volatile", 100), "EX", "9000");
     await configure("maxmemory-policy", policy, "max-data", `${LIMIT_BYTES}`);
     const reply = () => client.set("lasting:0", "v").catch((error: Error) => error.message);
-    await until(async () => (await reply()).startsWith("OOM the data has reached max-data"));
+    await until("writes are refused", async () =>
+      (await reply()).startsWith("OOM the data has reached max-data"),
+    );
     expect(await client.dbsize()).toBe(policy === "noeviction" ? 1150 : 1050);
     expect(await client.del(lasting)).toBe(1050);
-    await until(async () => (await reply()) === "OK");
+    await until("a write succeeds", async () => (await reply()) === "OK");
   },
 );
 
@@ -133,7 +134,10 @@ test("an eviction breaks a watch, is announced, and frees the space of large val
   await watcher.watch(keys);
   await configure("maxmemory-policy", "allkeys-random", "notify-keyspace-events", "Ee");
   await shrink();
-  await until(async () => announced.length + (await client.dbsize()) === keys.length);
+  await until(
+    "each eviction is announced",
+    async () => announced.length + (await client.dbsize()) === keys.length,
+  );
   expect(announced.length).toBeLessThan(30);
   expect(await client.exists(announced)).toBe(0);
   expect(await watcher.multi().ping().exec()).toBeNull();
