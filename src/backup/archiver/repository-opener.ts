@@ -117,7 +117,7 @@ export class RepositoryOpener {
     }
   }
 
-  /** Keys that may not delete leave one empty object for each node. */
+  /** Without S3's permission to delete, each node leaves an empty object. */
   async #write(writer: string): Promise<void> {
     const { objects, random } = this.#options;
     const nameWith = (suffix: string) => `TRIAL-${writer}${suffix}`;

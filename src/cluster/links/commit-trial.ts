@@ -72,7 +72,7 @@ export class CommitTrial {
     );
     if (document!.members.length - lost.length < document!.writeQuorum) return undefined;
     if (member!.admission !== "accept" || !housekeeping.mayWrite) return undefined;
-    // The second holds during CLIENT PAUSE, in which the log has to stand still.
+    // `keepsExpired` is true during CLIENT PAUSE, when nothing may be logged.
     if (housekeeping.refusal !== undefined || store.keepsExpired) return undefined;
     try {
       await store.logPadding(new Uint8Array(PADDING_BYTES));

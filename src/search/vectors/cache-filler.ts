@@ -1,5 +1,5 @@
 /**
- * Fills the caches of a field in the background, from its first search on: the lists, and then the sketches. It stops when memory is
+ * Fills the caches of a field in the background, from its first search on: the lists, and then the int8 vectors. It stops when memory is
  * short, and a later search has it continue. A cache that has lost a slab gets another pass. Searches replace what writes discard.
  */
 import type { CacheHost } from "../shared/cache-host.ts";
@@ -15,7 +15,7 @@ const SPARED_BYTES_MAX = 16 << 20;
 
 export interface FieldSlabs {
   readonly lists: Slabs;
-  readonly sketches: Slabs;
+  readonly int8Vectors: Slabs;
 }
 
 export class CacheFiller {
@@ -27,7 +27,7 @@ export class CacheFiller {
   #nextPage = 0;
   #nextDocument = 0;
   /** Slabs.lostCount at the start of each pass. */
-  readonly #lostCounts = { lists: 0, sketches: 0 };
+  readonly #lostCounts = { lists: 0, int8Vectors: 0 };
 
   constructor(field: FieldData, slabs: FieldSlabs, host: CacheHost) {
     this.#field = field;
@@ -37,20 +37,20 @@ export class CacheFiller {
 
   /** Called for each search, with a number above its documents. */
   noteSearch(documentEnd: number): void {
-    const { lists, sketches } = this.#slabs;
+    const { lists, int8Vectors } = this.#slabs;
     const lostCounts = this.#lostCounts;
     lists.noteUse();
-    sketches.noteUse();
+    int8Vectors.noteUse();
     if (lists.lostCount > lostCounts.lists) this.#lists = undefined;
-    if (sketches.lostCount > lostCounts.sketches) this.#nextDocument = 0;
+    if (int8Vectors.lostCount > lostCounts.int8Vectors) this.#nextDocument = 0;
     lostCounts.lists = lists.lostCount;
-    lostCounts.sketches = sketches.lostCount;
+    lostCounts.int8Vectors = int8Vectors.lostCount;
     if (this.#lacksLists || this.#nextDocument < documentEnd) this.#host.fillLater(this.#step);
   }
 
   /** Frees the caches in the background. */
   release(): void {
-    const dropOne = () => this.#slabs.sketches.dropOne() || this.#slabs.lists.dropOne();
+    const dropOne = () => this.#slabs.int8Vectors.dropOne() || this.#slabs.lists.dropOne();
     if (dropOne()) this.#host.fillLater(dropOne);
   }
 
@@ -62,8 +62,8 @@ export class CacheFiller {
     const { parts, lists } = this.#field;
     parts.beginStep();
     this.#slabs.lists.noteUse();
-    this.#slabs.sketches.noteUse();
-    return this.#lacksLists ? this.#fillLists(lists!) : this.#fillSketches();
+    this.#slabs.int8Vectors.noteUse();
+    return this.#lacksLists ? this.#fillLists(lists!) : this.#fillInt8Vectors();
   };
 
   #makeRoom(): boolean {
@@ -86,22 +86,22 @@ export class CacheFiller {
     return true;
   }
 
-  #fillSketches(): boolean {
-    const { parts, vectors, sketches, lists } = this.#field;
+  #fillInt8Vectors(): boolean {
+    const { parts, vectors, int8Vectors, lists } = this.#field;
     const { extent, slotCount } = vectors;
-    // Lists read few vectors. Rounded vectors for a small part of them would not be worth their memory.
-    if (lists !== undefined && extent * sketches.rowBytes > this.#host.memory.capacityBytes)
+    // Lists read few vectors. Int8 vectors for a small part of them would not be worth their memory.
+    if (lists !== undefined && extent * int8Vectors.rowBytes > this.#host.memory.capacityBytes)
       return false;
     for (; this.#nextDocument < extent; this.#nextDocument++) {
       const document = this.#nextDocument;
       if (parts.isStepOver) return true;
-      if (sketches.rowOf(document) === 0 && !(this.#makeRoom() && sketches.reserve(document)))
+      if (int8Vectors.rowOf(document) === 0 && !(this.#makeRoom() && int8Vectors.reserve(document)))
         return false;
       parts.countScan(0);
-      if (!sketches.lacks(document)) continue;
+      if (!int8Vectors.lacks(document)) continue;
       const page = vectors.pageOf(document);
       for (let each = document; each <= (document | (slotCount - 1)); each++)
-        if (sketches.lacks(each)) sketches.put(each, vectors.vectorIn(page, each));
+        if (int8Vectors.lacks(each)) int8Vectors.put(each, vectors.vectorIn(page, each));
     }
     return false;
   }

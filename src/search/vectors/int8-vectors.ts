@@ -1,9 +1,9 @@
 /**
- * A sketch is a vector rounded to a signed byte a dimension, in the kernels' memory. It tells that a vector is too far, without a read.
+ * Vectors rounded to a signed byte a dimension, in the kernels' memory. Such a row tells that its vector is too far, without a read.
  *
- *     scale │ error │ norm │ base (f32 each) │ levels        sketch = scale × levels; error ≥ |vector − sketch|; norm = |vector|
+ *     scale │ error │ norm │ base (f32 each) │ levels        rounded = scale × levels; error ≥ |vector − rounded|; norm = |vector|
  *
- * The query is rounded in the same way, to 16 bits. With q and v for the vectors, q′ and v′ for their sketches, by Cauchy and Schwarz
+ * The query is rounded in the same way, to 16 bits. With q and v for the vectors, q′ and v′ for the rounded ones, by Cauchy and Schwarz
  *
  *     q·v  ≤  q′·v′ + |q| × |v − v′| + |q − q′| × |v′|
  *

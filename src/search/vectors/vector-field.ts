@@ -42,14 +42,14 @@ export class VectorField {
     const pointBytes = pointBytesOf(spec);
     const isScanned = spec.algorithm === "FLAT" || pointBytes > POINT_BYTES_MAX;
     const vectors = new StoredVectors(parts, vectorBytesOf(spec), isScanned);
-    const sketchSlabs = new Slabs(host);
-    const listSlabs = new Slabs(host, sketchSlabs);
-    const sketches = new Int8Vectors(spec, sketchSlabs);
+    const int8Slabs = new Slabs(host);
+    const listSlabs = new Slabs(host, int8Slabs);
+    const int8Vectors = new Int8Vectors(spec, int8Slabs);
     const lists = isScanned
       ? undefined
       : new VectorLists(parts, pointBytes, listLengthMax, listSlabs);
-    this.#data = { spec, parts, vectors, sketches, lists };
-    this.#filler = new CacheFiller(this.#data, { lists: listSlabs, sketches: sketchSlabs }, host);
+    this.#data = { spec, parts, vectors, int8Vectors, lists };
+    this.#filler = new CacheFiller(this.#data, { lists: listSlabs, int8Vectors: int8Slabs }, host);
     this.#sweep =
       lists &&
       new ListSweep(parts, lists, (document) => pointOf(spec, linked(vectors.get(document))));
@@ -60,17 +60,17 @@ export class VectorField {
    * REQUIRES: the document has no vector, and isVector() accepts this one.
    */
   add(document: number, vector: Uint8Array): boolean {
-    const { spec, vectors, sketches, lists } = this.#data;
+    const { spec, vectors, int8Vectors, lists } = this.#data;
     this.#assertLength(vector);
     const length = lists?.add(document, pointOf(spec, vector)) ?? 0;
-    sketches.discard(document);
+    int8Vectors.discard(document);
     vectors.add(document, vector);
     return lists !== undefined && length > lists.lengthMax && length % ADDS_PER_STEP === 0;
   }
 
   /** REQUIRES: the document has a vector. */
   remove(document: number): void {
-    this.#data.sketches.discard(document);
+    this.#data.int8Vectors.discard(document);
     this.#data.vectors.remove(document);
     this.#data.lists?.remove(document);
   }

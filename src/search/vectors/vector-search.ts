@@ -5,7 +5,7 @@
  *     lists   scans the nearest lists until it has seen enough allowed codes, and measures the candidates: the documents that
  *             their lower bound does not exclude. So a narrow filter scans more lists, and all distances are exact
  *
- * Neither reads a vector that its sketch excludes.
+ * Neither reads a vector that its int8 row excludes.
  *
  * An interrupt would end a generator. So the plan is a generator that reads no part itself: it yields tasks, which are called until
  * they return true. A task changes the search only after the read that the change needs, so it can be called again after an interrupt.
@@ -46,7 +46,7 @@ export interface FieldData {
   readonly spec: VectorSpec;
   readonly parts: FieldParts;
   readonly vectors: StoredVectors;
-  readonly sketches: Int8Vectors;
+  readonly int8Vectors: Int8Vectors;
   /** Undefined if the field is always scanned. */
   readonly lists: VectorLists | undefined;
 }
@@ -63,14 +63,14 @@ const PATIENCE = 5;
 const CODES_PER_HIT = 16;
 const DEFAULT_EF = 10;
 const CANDIDATES_MAX = 8192;
-/** An exact scan measures sooner: that gives it a distance which excludes nearly all further sketches. */
-const SKETCHED_CANDIDATES_MAX = 256;
+/** An exact scan measures sooner: that gives it a distance which excludes nearly all further int8 rows. */
+const BOUNDED_CANDIDATES_MAX = 256;
 /** A filter counts as none if all that it excludes is below this share of the wanted codes. */
 const IGNORED_SHARE = 1 / 16;
 const HITS_PER_STEP = 4096;
 const HIT_BYTES = 96;
 const CANDIDATE_BYTES = 24;
-/** The sketches of a batch have to stay in the processor's cache. */
+/** The int8 rows of a batch have to stay in the processor's cache. */
 const BATCH_BYTES = 256 * 1024;
 
 /** The documents that an exact scan bounds at once. Valid within one call. */
@@ -170,27 +170,30 @@ export class VectorSearch {
   }
 
   #exactScan(): Task {
-    const unsketched: number[] = [];
+    const unbounded: number[] = [];
     let word = 0;
     return () => {
-      while (word < this.#allowed.length || unsketched.length > 0) {
+      while (word < this.#allowed.length || unbounded.length > 0) {
         if (this.#field.parts.isStepOver) return false;
-        if (unsketched.length > 0) {
-          this.#measurePage(unsketched.at(-1)!);
-          unsketched.pop();
-        } else if (this.#candidates.size > SKETCHED_CANDIDATES_MAX) this.#measureCandidates();
-        else word = this.#offerBatch(word, unsketched);
+        if (unbounded.length > 0) {
+          this.#measurePage(unbounded.at(-1)!);
+          unbounded.pop();
+        } else if (this.#candidates.size > BOUNDED_CANDIDATES_MAX) this.#measureCandidates();
+        else word = this.#offerBatch(word, unbounded);
       }
       return this.#measureCandidates();
     };
   }
 
   /** Bounds the allowed documents from a word of the bitmap on, and offers their pages. Returns the next word. Reads no part. */
-  #offerBatch(firstWord: number, unsketched: number[]): number {
-    const { parts, sketches } = this.#field;
+  #offerBatch(firstWord: number, unbounded: number[]): number {
+    const { parts, int8Vectors } = this.#field;
     const { documents, rows, bounds } = batch;
     const allowed = this.#allowed;
-    const wantedCount = Math.min(BATCH_ROWS_MAX - 32, Math.ceil(BATCH_BYTES / sketches.rowBytes));
+    const wantedCount = Math.min(
+      BATCH_ROWS_MAX - 32,
+      Math.ceil(BATCH_BYTES / int8Vectors.rowBytes),
+    );
     let word = firstWord;
     let count = 0;
     for (; word < allowed.length && count < wantedCount; word++)
@@ -198,16 +201,16 @@ export class VectorSearch {
         const bit = 31 - Math.clz32(bits & (~bits + 1));
         bits ^= 1 << bit;
         documents[count] = 32 * word + bit;
-        rows[count] = sketches.rowOf(32 * word + bit);
+        rows[count] = int8Vectors.rowOf(32 * word + bit);
       }
     this.#bounds.ofEach(rows, count, bounds);
-    parts.countScan(count * sketches.rowBytes);
-    this.#offerPages(count, unsketched);
+    parts.countScan(count * int8Vectors.rowBytes);
+    this.#offerPages(count, unbounded);
     return word;
   }
 
-  /** Offers each page of the batch by its least bound. Pages that lack a sketch go to a stack, so that they are read in their order. */
-  #offerPages(count: number, unsketched: number[]): void {
+  /** Offers each page of the batch by its least bound. Pages that lack an int8 row go to a stack, so that they are read in their order. */
+  #offerPages(count: number, unbounded: number[]): void {
     const { documents, bounds } = batch;
     const { slotCount } = this.#field.vectors;
     for (let index = count - 1; index >= 0;) {
@@ -215,29 +218,29 @@ export class VectorSearch {
       let least = Number.POSITIVE_INFINITY;
       for (; index >= 0 && documents[index]! >= first; index--)
         if (bounds[index]! <= this.#distanceMax) least = Math.min(least, bounds[index]!);
-      if (least === Number.NEGATIVE_INFINITY) unsketched.push(first);
+      if (least === Number.NEGATIVE_INFINITY) unbounded.push(first);
       else if (this.#isWithinReach(least)) this.#candidates.push(least, first);
     }
   }
 
-  #isWithinReach(sketchBound: number): boolean {
-    return sketchBound <= this.#distanceMax && sketchBound !== Number.POSITIVE_INFINITY;
+  #isWithinReach(lowerBound: number): boolean {
+    return lowerBound <= this.#distanceMax && lowerBound !== Number.POSITIVE_INFINITY;
   }
 
-  /** Reads the page only if a sketch is within reach. */
+  /** Reads the page only if an int8 row is within reach. */
   #measurePage(first: number): void {
-    const { parts, vectors, sketches } = this.#field;
+    const { parts, vectors, int8Vectors } = this.#field;
     let page: Uint8Array | undefined;
     let isRead = false;
     for (let document = first; document < first + vectors.slotCount; document++) {
       if (!this.#isAllowed(document)) continue;
-      if (!this.#isWithinReach(this.#bounds.of(sketches.rowOf(document)))) continue;
+      if (!this.#isWithinReach(this.#bounds.of(int8Vectors.rowOf(document)))) continue;
       if (!isRead) page = vectors.pageOf(first);
       isRead = true;
-      if (sketches.lacks(document)) sketches.put(document, vectors.vectorIn(page, document));
+      if (int8Vectors.lacks(document)) int8Vectors.put(document, vectors.vectorIn(page, document));
       this.#measure(page, document);
     }
-    parts.countScan(vectors.slotCount * sketches.rowBytes);
+    parts.countScan(vectors.slotCount * int8Vectors.rowBytes);
   }
 
   *#searchLists({ cache: pages, journal, lengthMax }: VectorLists): Plan {

@@ -16,26 +16,26 @@ const MAGNITUDES = [0, 1e-200, 1e-40, 1e-22, 1e-15, 1e-6, 1, 1, 1, 300, 1e14, 1e
 const EVERY_LIST = { efRuntime: 1e6 };
 
 test.each(["L2", "IP", "COSINE"] as const)(
-  "No distance of %s is below the bound of its sketch",
+  "No distance of %s is below the bound of its int8 row",
   (metric) => {
     for (const type of TYPES)
       for (const dimensions of [1, 3, 700]) {
         const model = new ModelField({ type, metric, dimensions });
         const { spec, random } = model;
-        const sketches = new Int8Vectors(spec, new Slabs(model));
+        const int8Vectors = new Int8Vectors(spec, new Slabs(model));
         const vectors = MAGNITUDES.flatMap((magnitude) => [
           model.draw().map((element) => element * magnitude),
           new Array(dimensions).fill((random.between(-99, 99) / 7) * magnitude),
         ])
           .map((numbers) => encodeVector(spec, numbers))
           .filter((vector) => isVector(spec, vector));
-        sketches.reserve(0);
-        for (const [document, vector] of vectors.entries()) sketches.put(document, vector);
+        int8Vectors.reserve(0);
+        for (const [document, vector] of vectors.entries()) int8Vectors.put(document, vector);
         for (const query of vectors) {
           const bounds = new Int8Bounds(spec, query);
           const distances = new Distances(spec, query);
           const wrong = vectors.findIndex((vector, document) => {
-            const bound = bounds.of(sketches.rowOf(document));
+            const bound = bounds.of(int8Vectors.rowOf(document));
             return bound === Infinity || bound > distances.to(vector, 0);
           });
           expect(wrong, `${type} of ${dimensions} dimensions`).toBe(-1);
@@ -103,7 +103,7 @@ describe.each(["FLAT", "HNSW"] as const)("The caches of %s", (algorithm) => {
   });
 });
 
-test("FLAT reads each page once if sketches tell no vectors apart", () => {
+test("FLAT reads each page once if int8 rows tell no vectors apart", () => {
   const model = new ModelField({ algorithm: "FLAT", dimensions: 2 });
   model.fill(320, (document) => [1e6 + document, 1e6]).warm();
   const query = [1e6 + 99, 1e6];
@@ -132,11 +132,11 @@ test("Bounds of a batch equal those of single rows, for any length and after ano
   const model = new ModelField({ dimensions: 70 });
   const { spec } = model;
   const draw = () => encodeVector(spec, model.draw());
-  const sketches = new Int8Vectors(spec, new Slabs(model));
-  sketches.reserve(0);
-  for (let document = 2; document < 11; document++) sketches.put(document, draw());
-  sketches.put(1, undefined);
-  const rows = [9, 8, 0, 1, 1e6, 2, 3, 4, 5, 6, 10].map((document) => sketches.rowOf(document));
+  const int8Vectors = new Int8Vectors(spec, new Slabs(model));
+  int8Vectors.reserve(0);
+  for (let document = 2; document < 11; document++) int8Vectors.put(document, draw());
+  int8Vectors.put(1, undefined);
+  const rows = [9, 8, 0, 1, 1e6, 2, 3, 4, 5, 6, 10].map((document) => int8Vectors.rowOf(document));
   for (let count = 0; count <= rows.length; count++) {
     const bounds = new Int8Bounds(spec, draw());
     const results = new Float64Array(count);
@@ -145,7 +145,7 @@ test("Bounds of a batch equal those of single rows, for any length and after ano
   }
 });
 
-test("FLAT misses no document over several batches, with interrupts and with some sketches", () => {
+test("FLAT misses no document over several batches, with interrupts and with some int8 rows", () => {
   const model = new ModelField({ algorithm: "FLAT", dimensions: 4 }).fill(2500);
   const query = model.draw();
   const options = { count: 2500, filter: (document: number) => document % 7 !== 3 };

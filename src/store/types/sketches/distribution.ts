@@ -71,7 +71,7 @@ export class Distribution {
     if (first < next) return (this.#starts[first]! + this.#ends[next - 1]!) / 2;
     if (next === 0) return 0;
     if (next === values.length) return this.total;
-    // The distance of halves is always finite.
+    // Halve first, so the difference cannot overflow.
     const from = values[next - 1]! / 2;
     return between(
       this.#ranks[next - 1]!,

@@ -23,7 +23,7 @@ export interface BackupSource {
   /** The contents of files, in base64. Undefined: the folder's own. */
   readonly key?: string | undefined;
   readonly credentials?: string | undefined;
-  /** Of `<key file>.also`, which may be the one that fits during a rotation. */
+  /** The second backup key, during a rotation: `<key file>.also`. */
   readonly secondKey?: string | undefined;
 }
 
