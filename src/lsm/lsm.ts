@@ -37,7 +37,6 @@ import {
   type VersionState,
 } from "./manifest/version-edit.ts";
 import { bytesOfSources, type FlushSource, logBytesOf } from "./memtable/flush-source.ts";
-import { TableMending } from "./mending.ts";
 import { Recount } from "./recount.ts";
 import type { BlockCache } from "./table/block-cache.ts";
 import type { ReadPace } from "./table/read-pace.ts";
@@ -45,6 +44,7 @@ import { TableLayout } from "./table/table-layout.ts";
 import type { TableMemory } from "./table/table-memory.ts";
 import { FindStatus } from "./table/table-reader.ts";
 import type { OutputOptions } from "./table/table-writer.ts";
+import { TableRefetcher } from "./table-refetch.ts";
 import { TableSweeps } from "./table-sweeps.ts";
 import { completeTuning, type LsmTuning } from "./tuning.ts";
 import { BlockLoads, type BlockWait } from "./versions/block-loads.ts";
@@ -103,7 +103,7 @@ export class Lsm {
   readonly debt: MergeDebt;
   readonly sweeps: TableSweeps;
   readonly corruption: Corruption;
-  readonly mending: TableMending;
+  readonly refetcher: TableRefetcher;
   readonly recount: Recount;
   readonly farParts: FarParts;
   #surveying: Promise<void> | undefined = undefined;
@@ -175,7 +175,7 @@ export class Lsm {
       outputOptions: (level, bytes, cuts) => this.#outputOptions(level, bytes, cuts),
       onError: (error) => this.#onError(error),
     });
-    this.mending = new TableMending(options, this.#tables, this.corruption, this.#compactor);
+    this.refetcher = new TableRefetcher(options, this.#tables, this.corruption, this.#compactor);
   }
 
   /** Reads the directory synchronously, and changes no file before begin(). Throws CorruptionError or DiskError. */
@@ -489,7 +489,7 @@ export class Lsm {
         rangeDeletions: state.rangeDeletions,
         output,
         mergeShare: this.debt.mergeShare,
-        keepsTombstones: this.mending.needsTombstones,
+        keepsTombstones: this.refetcher.needsTombstones,
         progress: this.#flushProgress,
       });
       if (result === undefined) return false;
@@ -655,7 +655,7 @@ export class Lsm {
       this.#compactor.close(),
       this.sweeps.running,
       this.corruption.close(),
-      this.mending.close(),
+      this.refetcher.close(),
       this.recount.close(),
       this.#surveying,
     ]);

@@ -12,7 +12,7 @@
  */
 import { assert } from "../base/assert.ts";
 import { sleep } from "../base/clock.ts";
-import type { TableMending } from "../lsm/mending.ts";
+import type { TableRefetcher } from "../lsm/table-refetch.ts";
 import type { StorageExecutor } from "../lsm/worker/storage-executor.ts";
 import type { EpochRun } from "../wal/epoch-runs.ts";
 import type { Log } from "../wal/log.ts";
@@ -85,9 +85,9 @@ export class ReplicatedStore {
     return this.#opened.parts.log;
   }
 
-  /** Mends the tables of the current store. */
-  get mending(): TableMending {
-    return this.#opened.parts.lsm.mending;
+  /** Refetches the tables of the current store. */
+  get refetcher(): TableRefetcher {
+    return this.#opened.parts.lsm.refetcher;
   }
 
   /** REQUIRES: not the writer. */

@@ -24,7 +24,7 @@ describe.skipIf(MISSING !== "")("a corrupt writer", () => {
       writeQuorum: 2,
       hasHttp: true,
       flags,
-      preload: join(import.meta.dirname, "..", "support", "unmending-members.ts"),
+      preload: join(import.meta.dirname, "..", "support", "rangeless-members.ts"),
     });
     const sick = await cluster.writerOf("key");
     const shows = (text: string) =>

@@ -6,6 +6,6 @@ export const PRELOADS: Readonly<Record<string, () => Promise<unknown>>> = {
   "long-turn.ts": () => import("../cluster/node/long-turn.ts"),
   "passing-faults.ts": () => import("../disks/histories/passing-faults.ts"),
   "small-disk.ts": () => import("./small-disk.ts"),
-  "unmending-members.ts": () => import("./unmending-members.ts"),
+  "rangeless-members.ts": () => import("./rangeless-members.ts"),
   "wide-moves.ts": () => import("../scale/wide-moves.ts"),
 };

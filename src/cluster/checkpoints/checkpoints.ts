@@ -82,7 +82,7 @@ export class Checkpoints {
       ...common,
       log,
       mayLeave: options.mayLeave,
-      mayBeMended: () => this.#ranges.isPromising,
+      mayBeRefetched: () => this.#ranges.isPromising,
       sendWant: (to) => send(to, encodeCheckpoint({ type: "want", id: 0 })),
       offer: (node) => this.offer(node),
     });

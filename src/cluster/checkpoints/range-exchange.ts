@@ -1,5 +1,5 @@
 /**
- * Mends this node's corrupt tables with records of the other members (lsm/mending.ts), and answers their questions.
+ * Refetches this node's corrupt tables with records of the other members (lsm/table-refetch.ts), and answers their questions.
  *
  *     corrupt node                     any other member, corrupt or not
  *       ── question (range) ─────────►
@@ -21,7 +21,7 @@ const PATIENCE_MS = 8000;
 /** The pause after a round that has failed. It doubles, since each round reads the corrupt tables. */
 const RETRY_MS_MIN = 5000;
 const RETRY_MS_MAX = 600_000;
-/** A mend may fail at unknown damage in a table below its own. That table is verified in this time, and is then mended first. */
+/** A refetch may fail at unknown damage in a table below its own. That table is verified in this time, and is then refetched first. */
 const SECOND_TRY_MS = 2000;
 const SECOND_TRIES = 3;
 /** Longer than a store takes to notice that it can read its base again (member/base-wait.ts). */
@@ -39,7 +39,7 @@ const FAILURES = {
 export interface RangeExchangeOptions {
   readonly clock: Clock;
   readonly logger: Logger;
-  readonly log: Pick<StoreLog, "mending" | "store" | "unreadBase">;
+  readonly log: Pick<StoreLog, "refetcher" | "store" | "unreadBase">;
   member(): Pick<SetMember, "epoch"> | undefined;
   /** The other members of the set; empty unless this node is one, too. */
   otherMembers(): readonly string[];
@@ -67,7 +67,7 @@ export class RangeExchange {
   #isClosed = false;
   /** Rounds in a row that have left a table corrupt. */
   #failureCount = 0;
-  #mendedMs = Number.NEGATIVE_INFINITY;
+  #refetchedMs = Number.NEGATIVE_INFINITY;
   #secondTriesLeft = SECOND_TRIES;
   #nextRoundMs = Number.NEGATIVE_INFINITY;
 
@@ -76,18 +76,18 @@ export class RangeExchange {
     this.#ticker = options.clock.every(PAUSE_MS, () => this.#tick());
   }
 
-  /** True while the corrupt tables may still be mended without a copy. */
+  /** True while the corrupt tables may still be refetched without a copy. */
   get isPromising(): boolean {
     const { clock, log, otherMembers } = this.#options;
     if (this.#failureCount > 0 || otherMembers().length === 0) return false;
     const { corruptTableCount } = log.store.housekeeping.health;
-    return corruptTableCount > 0 || clock.monotonicMs() - this.#mendedMs < SETTLE_MS;
+    return corruptTableCount > 0 || clock.monotonicMs() - this.#refetchedMs < SETTLE_MS;
   }
 
   #tick(): void {
     const { clock, log, otherMembers, onFatal } = this.#options;
     if (this.#isRunning) return;
-    if (log.mending.corruptIds.length === 0) {
+    if (log.refetcher.corruptIds.length === 0) {
       this.#failureCount = 0;
       this.#nextRoundMs = Number.NEGATIVE_INFINITY;
     } else if (clock.monotonicMs() >= this.#nextRoundMs && otherMembers().length > 0)
@@ -114,7 +114,7 @@ export class RangeExchange {
     if (this.#answered.has(to)) return;
     const { id, epoch } = question;
     this.#answered.add(to);
-    const bytes = (await this.#options.log.mending.answer(question.bytes)) ?? REFUSAL;
+    const bytes = (await this.#options.log.refetcher.answer(question.bytes)) ?? REFUSAL;
     this.#answered.delete(to);
     if (!this.#isClosed)
       this.#options.send(to, encodeCheckpoint({ type: "answer", id, epoch, bytes }));
@@ -122,17 +122,17 @@ export class RangeExchange {
 
   async #runRound(): Promise<void> {
     const { clock, log, logger } = this.#options;
-    const { mending } = log;
+    const { refetcher } = log;
     const source = { ask: this.#ask.bind(this), pause: () => this.#awaitFlush() };
     const failureCount = this.#failureCount + 1;
     let pauseMs = 0;
     this.#isRunning = true;
-    for (const table of mending.corruptIds) {
-      const outcome = await mending.mend(table, source);
-      if (this.#isClosed || mending !== log.mending) break;
-      if (outcome === "mended") {
-        logger.info({ table }, "a corrupt table is mended");
-        this.#mendedMs = clock.monotonicMs();
+    for (const table of refetcher.corruptIds) {
+      const outcome = await refetcher.refetch(table, source);
+      if (this.#isClosed || refetcher !== log.refetcher) break;
+      if (outcome === "refetched") {
+        logger.info({ table }, "a corrupt table is refetched");
+        this.#refetchedMs = clock.monotonicMs();
         this.#secondTriesLeft = SECOND_TRIES;
       } else if (outcome === "failed" && this.#secondTriesLeft-- > 0) {
         pauseMs = SECOND_TRY_MS;
@@ -142,7 +142,7 @@ export class RangeExchange {
         this.#turn++;
         pauseMs = Math.min(RETRY_MS_MAX, RETRY_MS_MIN * 2 ** (failureCount - 1));
         if (outcome !== "intact")
-          logger.warn({ table }, `a corrupt table is not mended: ${FAILURES[outcome]}`);
+          logger.warn({ table }, `a corrupt table is not refetched: ${FAILURES[outcome]}`);
       }
     }
     this.#nextRoundMs = clock.monotonicMs() + pauseMs;

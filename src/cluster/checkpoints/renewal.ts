@@ -11,7 +11,7 @@
  * the members, and it lacks the frame of the next checkpoint. So its data goes as that of any node that is behind (old-copy.ts).
  * It takes frames again as soon as the set needs it: a commit waits, or a member is absent or sick.
  *
- * Renewal is for damage that no mend removes (range-exchange.ts). A corrupt writer answers no want, so no node drops anything while none is sound. The sender serves one node at a time.
+ * Renewal is for damage that no refetch removes (range-exchange.ts). A corrupt writer answers no want, so no node drops anything while none is sound. The sender serves one node at a time.
  */
 import type { Clock } from "../../base/clock.ts";
 import type { Logger } from "../../base/logger.ts";
@@ -36,8 +36,8 @@ export interface RenewalOptions {
   readonly logger: Logger;
   readonly log: Pick<StoreLog, "advanceCheckpoint" | "isFull" | "keepFor" | "standing" | "store">;
   member(): SetMember | undefined;
-  /** Returns true while corrupt tables may still be mended without a copy (range-exchange.ts). */
-  mayBeMended(): boolean;
+  /** Returns true while corrupt tables may still be refetched without a copy (range-exchange.ts). */
+  mayBeRefetched(): boolean;
   /** Returns true if enough sound members work without this node (old-copy.ts). */
   mayLeave(): boolean;
   sendWant(to: string): void;
@@ -150,7 +150,7 @@ export class Renewal {
   }
 
   get #needsCopy(): boolean {
-    return this.#health.hasLostKeys || !this.#options.mayBeMended();
+    return this.#health.hasLostKeys || !this.#options.mayBeRefetched();
   }
 
   /** Called when this node needs no renewal, or begins to serve. */

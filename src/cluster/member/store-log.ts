@@ -89,8 +89,8 @@ export class StoreLog implements ReplicatedLog {
     return this.#replicated.store;
   }
 
-  get mending(): ReplicatedStore["mending"] {
-    return this.#replicated.mending;
+  get refetcher(): ReplicatedStore["refetcher"] {
+    return this.#replicated.refetcher;
   }
 
   /** The latest format that the log's records may have. */

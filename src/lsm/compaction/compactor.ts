@@ -30,7 +30,7 @@ import type { LsmTuning } from "../tuning.ts";
 import { totalPlainBytes } from "../versions/plain-bytes.ts";
 import type { TableStore } from "../versions/table-store.ts";
 import { DiskRoom, type DiskRoomOptions, runIfRoom } from "../worker/disk-room.ts";
-import type { StorageResult, TableMend } from "../worker/storage-job.ts";
+import type { StorageResult, TableRefetch } from "../worker/storage-job.ts";
 import { Candidates } from "./candidates.ts";
 import { type CompactionPick, inputsOf, type PickerInput, type Space } from "./compaction-pick.ts";
 import {
@@ -109,7 +109,7 @@ export interface ReclaimGoal extends ReclaimLimits {
 
 interface Mending {
   readonly tableId: number;
-  readonly content: TableMend;
+  readonly content: TableRefetch;
   /** The latest pick for it. */
   job: CompactionPick | undefined;
   done(): void;
@@ -143,7 +143,7 @@ export class Compactor {
   #levels: VersionState["levels"] | undefined = undefined;
   #space: Space = "busy";
   #reclaiming: (ReclaimGoal & { readonly done: () => void }) | undefined = undefined;
-  #mending: Mending | undefined = undefined;
+  #refetcher: Mending | undefined = undefined;
   readonly #lanes = new Set<Promise<void>>();
   readonly #running = new RunningJobs();
   /** The outputs of merges whose edit is being written. */
@@ -288,26 +288,26 @@ export class Compactor {
     return picked;
   }
 
-  /** Writes a corrupt table again, before all other merges (lsm/mending.ts). Resolves after one try. One call at a time. */
-  async mend(tableId: number, content: TableMend): Promise<void> {
+  /** Writes a corrupt table again, before all other merges (lsm/table-refetch.ts). Resolves after one try. One call at a time. */
+  async refetch(tableId: number, content: TableRefetch): Promise<void> {
     const { promise, resolve } = Promise.withResolvers<void>();
-    this.#mending = { tableId, content, job: undefined, done: resolve };
+    this.#refetcher = { tableId, content, job: undefined, done: resolve };
     this.schedule();
     if (this.#lanes.size > 0) await promise;
-    else this.#endMend();
+    else this.#endRefetch();
   }
 
-  #endMend(): void {
-    this.#mending?.done();
-    this.#mending = undefined;
+  #endRefetch(): void {
+    this.#refetcher?.done();
+    this.#refetcher = undefined;
   }
 
-  #nextMend(): CompactionPick | undefined {
-    if (this.#mending === undefined) return undefined;
-    const job = this.#rewriteOf(this.#mending.tableId);
-    if (job === undefined || !this.#mayAfford(job)) this.#endMend();
-    else this.#mending.job = job;
-    return this.#mending?.job;
+  #nextRefetch(): CompactionPick | undefined {
+    if (this.#refetcher === undefined) return undefined;
+    const job = this.#rewriteOf(this.#refetcher.tableId);
+    if (job === undefined || !this.#mayAfford(job)) this.#endRefetch();
+    else this.#refetcher.job = job;
+    return this.#refetcher?.job;
   }
 
   /** Waits for what runs; starts nothing more. */
@@ -315,7 +315,7 @@ export class Compactor {
     this.#closing = true;
     this.#endFull("interrupted");
     while (this.#lanes.size > 0) await Promise.all(this.#lanes);
-    this.#endMend();
+    this.#endRefetch();
   }
 
   #readReplaced(levels: VersionState["levels"]): void {
@@ -341,7 +341,7 @@ export class Compactor {
     if (this.#full?.leftBytes(this.#options.tables.state.levels) === 0) this.#endFull("ok");
     if (this.#running.count > 0) return this.#nextBeside();
     return (
-      this.#nextMend() ??
+      this.#nextRefetch() ??
       this.#nextCorrupt() ??
       this.#nextNeeded() ??
       this.#nextOfFull() ??
@@ -372,8 +372,8 @@ export class Compactor {
   }
 
   #nextBeside(): CompactionPick | undefined {
-    // A detour or a mend starts when no other job runs.
-    if (this.#mending !== undefined && !this.#running.has(this.#mending.job)) return undefined;
+    // A detour or a refetch starts when no other job runs.
+    if (this.#refetcher !== undefined && !this.#running.has(this.#refetcher.job)) return undefined;
     if (this.#running.count >= this.#lanesMax || this.#pickDetour() !== undefined) return undefined;
     const job = this.#running.pickBeside(
       this.#pickerInput(),
@@ -490,7 +490,7 @@ export class Compactor {
         if (this.#lanes.size < this.#lanesMax) this.schedule();
         await job;
         this.#running.delete(next);
-        if (next === this.#mending?.job) this.#endMend();
+        if (next === this.#refetcher?.job) this.#endRefetch();
       }
     } catch (error) {
       if (this.#failure !== undefined) return;
@@ -509,8 +509,8 @@ export class Compactor {
   #putAside(failed: CompactionPick, error: Error): void {
     if (!(error instanceof CorruptionError) || this.#options.tables.failure !== undefined)
       throw error;
-    // A mend also reads the tables below its own.
-    if (failed === this.#mending?.job) {
+    // A refetch also reads the tables below its own.
+    if (failed === this.#refetcher?.job) {
       this.#options.onDamage?.(error);
       return;
     }
@@ -606,8 +606,8 @@ export class Compactor {
     const output = { ...options, partitions: 1 };
     const compression = this.#compression;
     const below = tablesBelow(state, outputLevel, inputs);
-    const mend = chosen === this.#mending?.job ? this.#mending.content : undefined;
-    const release = tables.retain([...inputs, ...(mend === undefined ? chosen.newer : below)]);
+    const refetch = chosen === this.#refetcher?.job ? this.#refetcher.content : undefined;
+    const release = tables.retain([...inputs, ...(refetch === undefined ? chosen.newer : below)]);
     const progress = debt.beginMerge(chosen);
     try {
       const result = await runIfRoom(this.#options, {
@@ -616,7 +616,7 @@ export class Compactor {
         newer: level0Runs(chosen.newer),
         replaced: this.#dead.inherited(inputs),
         below,
-        mend,
+        refetch,
         rangeDeletions: state.rangeDeletions,
         deadOwners: inputs.flatMap((table) => farParts.deadIn(table).map(([owner]) => owner)),
         cleanSequence: cleanAfterMerge(state.rangeDeletions, deletions.pending[0], inputs),
@@ -634,7 +634,7 @@ export class Compactor {
         this.#room.noteFull();
         return;
       }
-      if (mend === undefined && (chosen.reason === "outdated" || chosen.reason === "whole"))
+      if (refetch === undefined && (chosen.reason === "outdated" || chosen.reason === "whole"))
         this.#growth = { factor: result.bytesWritten / result.bytesRead, compression };
       this.#roundsWithoutJob = 0;
       this.#count++;

@@ -1,5 +1,5 @@
 /**
- * Ranges of records, and the records in them, as members of a replica set send them to each other (lsm/mending.ts).
+ * Ranges of records, and the records in them, as members of a replica set send them to each other (lsm/table-refetch.ts).
  *
  *     question   f64 since, f64 probes of the filter, bound `from`, bound `to`, the filter's words
  *     answer     f64 asOf, bound `to`, records in order

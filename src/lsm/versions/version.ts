@@ -19,7 +19,7 @@ import { RunIterator } from "./run-iterator.ts";
 /** One open table. Created with one user: the version. */
 export class TableHandle {
   readonly reader: TableReader;
-  /** TableStore.flushingSequence when the table came. Flushes of later changes have seen the table (lsm/mending.ts). */
+  /** TableStore.flushingSequence when the table came. Flushes of later changes have seen the table (lsm/table-refetch.ts). */
   flushingSequence = 0;
   readonly #onUnused: (handle: TableHandle) => void;
   #users = 1;

@@ -26,7 +26,7 @@ import { OwnerNames } from "../table/far-part-list.ts";
 import { ReplacedBytes } from "../table/replaced-bytes.ts";
 import { TableWriter } from "../table/table-writer.ts";
 import { RunIterator } from "../versions/run-iterator.ts";
-import { writeMended } from "./mend-jobs.ts";
+import { writeRefetched } from "./refetch-jobs.ts";
 import { ScanReaders } from "./scan-readers.ts";
 import { type CompactionJob, EMPTY_RESULT, type JobSteps } from "./storage-job.ts";
 import type { TablePool } from "./table-pool.ts";
@@ -43,7 +43,9 @@ export function* runCompaction(job: CompactionJob, pool: TablePool): JobSteps {
   const writer = new TableWriter(pool.fileSystem, job.output, job.cleanSequence, replaced);
   let finished = false;
   try {
-    const kept = yield* job.mend ? writeMended(job, pool, writer) : merge(job, readers, writer);
+    const kept = yield* job.refetch
+      ? writeRefetched(job, pool, writer)
+      : merge(job, readers, writer);
     const tables = writer.finish();
     finished = true;
     job.progress?.fill(1);

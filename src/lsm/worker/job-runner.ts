@@ -9,8 +9,8 @@
 import type { FileSystem } from "../../base/disk/file-system.ts";
 import { runCompaction } from "./compaction-job.ts";
 import { runFlush, runResolve } from "./flush-job.ts";
-import { runHoles, runRange } from "./mend-jobs.ts";
 import { runRecount } from "./recount-job.ts";
+import { runHoles, runRange } from "./refetch-jobs.ts";
 import {
   EMPTY_RESULT,
   type ForgetJob,

@@ -50,7 +50,7 @@ export interface FlushJob {
   readonly output: OutputOptions;
   /** Bytes that a running merge advances for each byte of this flush; none if absent. */
   readonly mergeShare?: number;
-  /** Writes the tombstones of keys that no table can hold, too (lsm/mending.ts). */
+  /** Writes the tombstones of keys that no table can hold, too (lsm/table-refetch.ts). */
   readonly keepsTombstones?: boolean;
   readonly progress?: JobProgress;
 }
@@ -91,7 +91,7 @@ export interface CompactionJob {
   /** Whether the job is worth a thread of its own, and the disk has room for it beside flushes. */
   readonly mayRunApart?: boolean;
   /** Set if the one input is a corrupt table. */
-  readonly mend?: TableMend | undefined;
+  readonly refetch?: TableRefetch | undefined;
   readonly progress?: JobProgress;
 }
 
@@ -186,13 +186,13 @@ export interface TableDamage {
   readonly lacksFilter: boolean;
 }
 
-export interface MendedHole extends TableHole {
+export interface RefetchedHole extends TableHole {
   /** The records of another member, ascending. */
   readonly pieces: readonly Uint8Array[];
 }
 
-export interface TableMend extends TableDamage {
-  readonly holes: readonly MendedHole[];
+export interface TableRefetch extends TableDamage {
+  readonly holes: readonly RefetchedHole[];
   /** As in the table's properties, which the file may have lost. */
   readonly slotRecordCounts: readonly number[];
 }

@@ -146,7 +146,7 @@ export class Housekeeping {
     else lsm.sweeps.restart();
     if (pipeline.hold.isTaken || this.#isClosing) return;
     replica?.continueFlush();
-    const isFlushAwaited = lsm.mending.takeFlushRequest() || lsm.recount.awaitsFlush;
+    const isFlushAwaited = lsm.refetcher.takeFlushRequest() || lsm.recount.awaitsFlush;
     if (isFlushAwaited && (replica !== undefined || this.mayWrite)) segments.flushAll();
     const { isNearLimit } = this.eviction;
     // Rounds of eviction do this work for a busy cache.

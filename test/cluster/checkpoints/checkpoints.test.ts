@@ -128,7 +128,7 @@ class Pair extends CoordinatedWorld {
       ...{ clock, logger, fileSystem, directory: DIRECTORY },
       log: {
         store: { housekeeping: { health: { isCorrupt: false, suspect: () => undefined } } },
-        mending: { corruptIds: [] },
+        refetcher: { corruptIds: [] },
         storedBytes: this.change.storedBytes ?? 0,
         checkpoint: (onLost) => {
           this.giveWay = onLost;

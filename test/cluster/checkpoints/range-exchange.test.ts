@@ -1,4 +1,4 @@
-/** A replica set mends its corrupt tables, or makes room for a copy, in simulated time. DKV_MENDING_SEEDS sets the number of seeds. */
+/** A replica set refetches its corrupt tables, or makes room for a copy, in simulated time. DKV_REFETCH_SEEDS sets the number of seeds. */
 import { describe, expect, spyOn, test } from "bun:test";
 import { RangeExchange } from "../../../src/cluster/checkpoints/range-exchange.ts";
 import { Compactor } from "../../../src/lsm/compaction/compactor.ts";
@@ -7,9 +7,9 @@ import { SimRandom } from "../../sim/random.ts";
 import type { Machine } from "../../sim/scale/large-cluster.ts";
 import { execute } from "../../sim/string-commands.ts";
 import { partsOf } from "../../support/store-parts.ts";
-import { healthOf, SickSet, withoutMending } from "../node/sick-set.ts";
+import { healthOf, SickSet, withoutRefetch } from "../node/sick-set.ts";
 
-const SEEDS = Number(process.env["DKV_MENDING_SEEDS"] ?? 3);
+const SEEDS = Number(process.env["DKV_REFETCH_SEEDS"] ?? 3);
 
 const copiesOf = (set: SickSet) =>
   set.nodes.reduce((sum, { checkpoints }) => sum + checkpoints.begunCount, 0);
@@ -37,7 +37,7 @@ function expireAt(set: SickSet, key: string): void {
   set.resultOf("EXPIRE", look(store, 0, change));
 }
 
-describe("a mend", () => {
+describe("a refetch", () => {
   test("heals a replica without room for a copy, which stays a member", () => {
     const set = new SickSet({ tuning: { cacheBytes: 0, targetTableBytes: 32 * 1024 } });
     set.write(200);
@@ -72,7 +72,7 @@ describe("a mend", () => {
     set.expectWhole();
   });
 
-  test("that meets unknown damage in an older table mends that one, too, without a copy", () => {
+  test("that meets unknown damage in an older table refetches that one, too, without a copy", () => {
     const set = new SickSet({
       tuning: { cacheBytes: 0, partitions: 1, level0Trigger: 64, level0DepthMax: 99 },
     });
@@ -134,17 +134,17 @@ describe("a mend", () => {
     test(`loses no write in a power failure while its table is written (seed ${seed})`, () => {
       const random = new SimRandom(seed);
       const set = new SickSet({ scrubSeconds: () => 2 }, seed);
-      const { mend } = Compactor.prototype;
-      using spy = spyOn(Compactor.prototype, "mend").mockImplementationOnce(function (
+      const { refetch } = Compactor.prototype;
+      using spy = spyOn(Compactor.prototype, "refetch").mockImplementationOnce(function (
         this: Compactor,
         ...values
       ) {
         for (const { process } of set.machines)
           process.disk.crashAfter(1 + random.below(12), "power");
-        return mend.apply(this, values);
+        return refetch.apply(this, values);
       });
       corruptAll(set);
-      set.runUntil("a mend", () => spy.mock.calls.length > 0);
+      set.runUntil("a refetch", () => spy.mock.calls.length > 0);
       set.runFor(300);
       for (const machine of set.machines) {
         machine.process.disk.stopFailing();
@@ -175,7 +175,7 @@ describe("a replica that needs a copy, and has no room for it,", () => {
   });
 
   test.each(["is absent", "is corrupt, too"])("stays if the other replica %s", (how) => {
-    using _ = withoutMending();
+    using _ = withoutRefetch();
     const set = new SickSet();
     const [sick, other] = set.replicas as [Machine, Machine];
     if (how === "is absent") set.switchOff(other);

@@ -1,13 +1,13 @@
 /** Failures at random moments of a renewal. DKV_RENEWAL_SEEDS sets the number of seeds. */
 import { test } from "bun:test";
 import { SimRandom } from "../../sim/random.ts";
-import { SickSet, withoutMending } from "../node/sick-set.ts";
+import { SickSet, withoutRefetch } from "../node/sick-set.ts";
 
 const SEEDS = Number(process.env["DKV_RENEWAL_SEEDS"] ?? 8);
 
 for (let seed = 1; seed <= SEEDS; seed++) {
   test(`a power failure of the corrupt replica, of its writer or of both loses no write (seed ${seed})`, () => {
-    using _ = withoutMending();
+    using _ = withoutRefetch();
     const random = new SimRandom(seed);
     const set = new SickSet({ scrubSeconds: () => 2 }, seed);
     const { writer } = set;

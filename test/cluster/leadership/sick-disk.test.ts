@@ -8,7 +8,7 @@ import type { Machine } from "../../sim/scale/large-cluster.ts";
 import { execute } from "../../sim/string-commands.ts";
 import { useUpInodes } from "../../support/disk-damage.ts";
 import { partsOf } from "../../support/store-parts.ts";
-import { healthOf, SickSet, withoutMending } from "../node/sick-set.ts";
+import { healthOf, SickSet, withoutRefetch } from "../node/sick-set.ts";
 
 /** Makes the next sync of the machine's disk take so long. */
 function delaySync({ process: { disk } }: Machine, ms: number): void {
@@ -219,7 +219,7 @@ describe("corrupt data", () => {
   );
 
   test("at both replicas is replaced beside writes, and they stay members", () => {
-    using _ = withoutMending();
+    using _ = withoutRefetch();
     const set = new SickSet();
     for (const replica of set.replicas) healthOf(replica).suspect(set.spoil(replica, "<1>").path);
     set.runUntil("known damage", () => set.replicas.some((each) => healthOf(each).isCorrupt));
@@ -298,7 +298,7 @@ describe("corrupt data", () => {
   });
 
   test("is replaced within the replica's memory, even if that is killed while it replays its log", () => {
-    using _ = withoutMending();
+    using _ = withoutRefetch();
     const set = new SickSet({ syncPolicy: "everysec" });
     const sick = set.replicas[0]!;
     const { process } = sick;
@@ -318,7 +318,7 @@ describe("corrupt data", () => {
   });
 
   test("at a replica without room for a copy is asked for ever more rarely, and soon after there is room", () => {
-    using _ = withoutMending();
+    using _ = withoutRefetch();
     const set = new SickSet();
     const sick = set.replicas[0]!;
     const { disk } = sick.process;
@@ -336,7 +336,7 @@ describe("corrupt data", () => {
   });
 
   test("at a writer that has to keep its role is offered to no corrupt replica", () => {
-    using _ = withoutMending();
+    using _ = withoutRefetch();
     const set = new SickSet();
     for (const { node } of set.replicas)
       node!.candidacy.configure({ priority: 0, isManualOnly: false });
@@ -347,7 +347,7 @@ describe("corrupt data", () => {
   });
 
   test("stays in place if the replica's log waits for the room that the copy has taken", () => {
-    using _ = withoutMending();
+    using _ = withoutRefetch();
     const set = new SickSet();
     const sick = set.replicas[0]!;
     const { member, store } = sick.node!;
@@ -371,7 +371,7 @@ describe("corrupt data", () => {
   });
 
   test("stays in place if the replica's log has lost the checkpoint's frame, until the next copy", () => {
-    using _ = withoutMending();
+    using _ = withoutRefetch();
     const set = new SickSet();
     const sick = set.replicas[0]!;
     const path = set.corrupt(sick);

@@ -2,7 +2,7 @@
 import { expect, spyOn } from "bun:test";
 import { SickDiskWatch } from "../../../src/cluster/leadership/sick-disk.ts";
 import type { ClusterNodeOptions } from "../../../src/cluster/node/cluster-node.ts";
-import { TableMending } from "../../../src/lsm/mending.ts";
+import { TableRefetcher } from "../../../src/lsm/table-refetch.ts";
 import { contentsOf, look } from "../../sim/cluster/store-contents.ts";
 import { TraceLogger } from "../../sim/cluster/trace-logger.ts";
 import { LargeCluster, type Machine } from "../../sim/scale/large-cluster.ts";
@@ -14,9 +14,9 @@ const KEYS = 60;
 
 export const healthOf = ({ node }: Machine) => node!.store.housekeeping.health;
 
-/** Until it is disposed of, all damage is too wide for a mend, and needs a copy. */
-export const withoutMending = () =>
-  spyOn(TableMending.prototype, "mend").mockResolvedValue("too-large");
+/** Until it is disposed of, all damage is too wide for a refetch, and needs a copy. */
+export const withoutRefetch = () =>
+  spyOn(TableRefetcher.prototype, "refetch").mockResolvedValue("too-large");
 
 export class SickSet extends LargeCluster {
   readonly #values = new Map<string, string>();

@@ -186,7 +186,7 @@ export class SickDisks {
     await this.#write();
   }
 
-  /** The writer has lost a key, which no checksum of a copy would show. The replicas have wrong bits, and losses that no mend removes. */
+  /** The writer has lost a key, which no checksum of a copy would show. The replicas have wrong bits, and losses that no refetch removes. */
   async #damageAll(): Promise<void> {
     const { clock } = this.#life;
     const { writer, replicas } = await this.#anySet();

@@ -1,4 +1,4 @@
-/** Sees the damage that a node has not found yet. It counts as sound between the mend of one table and the scrub of the next. */
+/** Sees the damage that a node has not found yet. It counts as sound between the refetch of one table and the scrub of the next. */
 import { CorruptionError } from "../../../src/base/errors.ts";
 import { tablePath } from "../../../src/lsm/table/table-writer.ts";
 import { VerifiedTableBytes } from "../../../src/lsm/table/verified-bytes.ts";

@@ -1,9 +1,9 @@
 /**
- * The three jobs of a mend. lsm/mending.ts says why the result is right.
+ * The three jobs of a refetch. lsm/table-refetch.ts says why the result is right.
  *
  *   holes     at the corrupt node: finds the ranges of a table that cannot be read
  *   range     at another member: reads the live records of such a range from all tables
- *   compact   at the corrupt node, with `mend`: writes the table again, with those records in its holes
+ *   compact   at the corrupt node, with `refetch`: writes the table again, with those records in its holes
  */
 import { equalBytes } from "../../base/bytes/bytes.ts";
 import { CorruptionError } from "../../base/errors.ts";
@@ -43,10 +43,10 @@ import {
   EMPTY_RESULT,
   type HolesJob,
   type JobSteps,
-  type MendedHole,
   type RangeJob,
+  type RefetchedHole,
   type TableHole,
-  type TableMend,
+  type TableRefetch,
 } from "./storage-job.ts";
 import type { TablePool } from "./table-pool.ts";
 
@@ -155,31 +155,31 @@ export function* runRange(job: RangeJob, pool: TablePool): JobSteps {
 }
 
 /** Writes the job's one input with its holes filled. Returns the number of records. */
-export function* writeMended(
+export function* writeRefetched(
   job: CompactionJob,
   pool: TablePool,
   writer: TableWriter,
 ): Generator<number, number, void> {
-  const mend = job.mend!;
+  const refetch = job.refetch!;
   const table = job.runs[0]![0]!;
   const { directory } = job.output;
   const hidden = hiddenBelow(job.rangeDeletions);
   const readers = new ScanReaders(pool, directory, ONE_BLOCK.readAheadBytes);
   const below = mergedOf(level0Runs(job.below), readers);
-  const filler = new HoleFiller(table, mend, hidden, job.output.level);
+  const filler = new HoleFiller(table, refetch, hidden, job.output.level);
   let count = 0;
   const add = (record: RecordView): void => {
     if (record.sequence < hidden[record.slot]!) return;
     writer.add(record);
     count++;
   };
-  const isOneHole = mend.holes[0]!.firstBlock === 0 && mend.holes[0]!.endBlock === Infinity;
+  const isOneHole = refetch.holes[0]!.firstBlock === 0 && refetch.holes[0]!.endBlock === Infinity;
   const reader = isOneHole ? undefined : pool.open(directory, table);
   try {
     const blocks = reader?.iterator(ONE_BLOCK);
     const blockCount = reader?.properties.blockCount ?? 1;
     for (let block = 0, next = 0; block < blockCount; yield job.output.blockBytes) {
-      const hole = mend.holes[next];
+      const hole = refetch.holes[next];
       if (hole?.firstBlock !== block) blocks!.eachInBlock(block++, add);
       else {
         yield* filler.fill(hole, recordsOf(below, hole), add);
@@ -197,22 +197,22 @@ export function* writeMended(
 /** Makes the records that turn what older tables show in a hole into what another member has there. */
 class HoleFiller {
   readonly #table: TableMeta;
-  readonly #mend: TableMend;
+  readonly #refetch: TableRefetch;
   readonly #filter: Filter;
   readonly #hidden: Float64Array;
   /** The sequences of a table keep its place in level 0. */
   readonly #sequenceMin: number;
 
-  constructor(table: TableMeta, mend: TableMend, hidden: Float64Array, level: number) {
+  constructor(table: TableMeta, refetch: TableRefetch, hidden: Float64Array, level: number) {
     this.#table = table;
-    this.#mend = mend;
-    this.#filter = filterOf(mend.filter);
+    this.#refetch = refetch;
+    this.#filter = filterOf(refetch.filter);
     this.#hidden = hidden;
     this.#sequenceMin = level === 0 ? table.minSequence : 0;
   }
 
   *fill(
-    hole: MendedHole,
+    hole: RefetchedHole,
     below: Generator<RecordView, void>,
     add: (record: RecordView) => void,
   ): Generator<number, void> {
@@ -229,7 +229,7 @@ class HoleFiller {
   /** Returns false if the table had no visible record at that position. */
   #mayHave({ slot, hash }: RecordView): boolean {
     const { minPosition, maxSequence } = this.#table;
-    if (!this.#mend.slotRecordCounts[slot - slotOfPosition(minPosition)]) return false;
+    if (!this.#refetch.slotRecordCounts[slot - slotOfPosition(minPosition)]) return false;
     return maxSequence >= this.#hidden[slot]! && this.#filter.mayContain(slot, hash);
   }
 

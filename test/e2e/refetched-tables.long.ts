@@ -101,20 +101,20 @@ describe.skipIf(MISSING !== "")("a replica set on small disks", () => {
     }
   });
 
-  test("mends a wrong bit at one replica", async () => {
+  test("refetches a wrong bit at one replica", async () => {
     const sick = await replicaOf();
     await spoil(sick, "key-5");
-    await sick.untilLogged("a corrupt table is mended");
+    await sick.untilLogged("a corrupt table is refetched");
     await expectWhole();
     expect(countOf(sick, "a checkpoint")).toBe(0);
   });
 
-  test("mends a wrong bit at each node: in a string, a chunk and a page", async () => {
+  test("refetches a wrong bit at each node: in a string, a chunk and a page", async () => {
     const { nodes } = cluster;
-    const before = nodes.map((node) => countOf(node, "a corrupt table is mended"));
+    const before = nodes.map((node) => countOf(node, "a corrupt table is refetched"));
     await Promise.all(["key-6", "long", "field key-7"].map((name, at) => spoil(nodes[at]!, name)));
-    await until("three mends", async () =>
-      nodes.every((node, at) => countOf(node, "a corrupt table is mended") > before[at]!),
+    await until("three refetches", async () =>
+      nodes.every((node, at) => countOf(node, "a corrupt table is refetched") > before[at]!),
     );
     await expectWhole();
     expect(nodes.map((node) => countOf(node, "a checkpoint"))).toEqual([0, 0, 0]);

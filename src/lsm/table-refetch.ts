@@ -1,5 +1,5 @@
 /**
- * Mending: a corrupt table is written again, with the records of its unreadable blocks from another member of the replica set.
+ * Refetch: a corrupt table is written again, with the records of its unreadable blocks from another member of the replica set.
  *
  *     find the holes ─► ask for each range ─► flush up to the answers ─► write the table again ─► one edit of the manifest
  *
@@ -14,13 +14,13 @@
  *
  * One change is in no table: a flush leaves out a tombstone if no table's filter passes its key. So nothing is written at a position
  * that T's filter does not pass, and condition 1 includes a flush that had begun without T. If the question cannot carry the filter,
- * condition 1 includes all flushes so far, and later ones keep their tombstones until the mend ends.
+ * condition 1 includes all flushes so far, and later ones keep their tombstones until the refetch ends.
  *
  * Range deletions are no records of tables. Each one stays in force while T has a record that it hides, so nothing is written in
  * a slot in which T has no visible record. A written record's sequence is within T's, and never above the true one: the record
  * of a key hides the parts that were begun before its sequence (keys/chunk-filter.ts).
  *
- * No file changes before the edit, which is that of any merge. So a crash leaves the corrupt table or the mended one.
+ * No file changes before the edit, which is that of any merge. So a crash leaves the corrupt table or the refetched one.
  */
 import { CorruptionError, DiskError } from "../base/errors.ts";
 import type { Compactor } from "./compaction/compactor.ts";
@@ -36,7 +36,12 @@ import {
 import type { LsmOptions } from "./lsm-options.ts";
 import { committedSequenceOf, type TableMeta } from "./manifest/version-edit.ts";
 import type { TableStore } from "./versions/table-store.ts";
-import type { MendedHole, StorageJob, StorageResult, TableDamage } from "./worker/storage-job.ts";
+import type {
+  RefetchedHole,
+  StorageJob,
+  StorageResult,
+  TableDamage,
+} from "./worker/storage-job.ts";
 
 /** The records for one table are held in memory. A table that needs more is left to a copy. */
 const FETCHED_BYTES_MAX = 16 * 1024 * 1024;
@@ -47,7 +52,8 @@ const FLUSH_PAUSES_MAX = 120;
  * "too-large": see FETCHED_BYTES_MAX. "unflushed": this node has not met condition 2.
  * "failed": the new table had no room, a table below is damaged, or the store closes.
  */
-export type MendOutcome = "mended" | "intact" | "unanswered" | "too-large" | "unflushed" | "failed";
+export type RefetchOutcome =
+  "refetched" | "intact" | "unanswered" | "too-large" | "unflushed" | "failed";
 
 /** The other members. */
 export interface RangeSource {
@@ -60,15 +66,15 @@ export interface RangeSource {
   pause(): Promise<boolean>;
 }
 
-export class TableMending {
+export class TableRefetcher {
   readonly #options: LsmOptions;
   readonly #tables: TableStore;
   readonly #corruption: Corruption;
   readonly #compactor: Compactor;
   readonly #jobs = new Set<Promise<unknown>>();
-  /** Mended tables may reflect the changes before this sequence. No later answer may be older. */
-  #mendedSequence = 0;
-  /** The flushed sequence that a mend waits for, here or at another member. */
+  /** Refetched tables may reflect the changes before this sequence. No later answer may be older. */
+  #refetchedSequence = 0;
+  /** The flushed sequence that a refetch waits for, here or at another member. */
   #awaitedSequence = 0;
   #isClosed = false;
   /** True while flushes must write every tombstone. */
@@ -86,7 +92,7 @@ export class TableMending {
     this.#compactor = compactor;
   }
 
-  /** The corrupt tables, the oldest data first: a mend reads the tables below its own. */
+  /** The corrupt tables, the oldest data first: a refetch reads the tables below its own. */
   get corruptIds(): number[] {
     const ids = this.#corruption.corruptIds;
     if (ids.length === 0) return ids;
@@ -94,7 +100,7 @@ export class TableMending {
     return tables.map(({ id }) => id).reverse();
   }
 
-  /** Returns true, once for each request, if a mend waits for a flush. */
+  /** Returns true, once for each request, if a refetch waits for a flush. */
   takeFlushRequest(): boolean {
     const isAwaited = this.#awaitedSequence > this.#tables.state.flushedSequence;
     this.#awaitedSequence = 0;
@@ -116,17 +122,17 @@ export class TableMending {
   }
 
   /** One call at a time. */
-  async mend(tableId: number, source: RangeSource): Promise<MendOutcome> {
+  async refetch(tableId: number, source: RangeSource): Promise<RefetchOutcome> {
     if (this.#isClosed) return "failed";
     const table = this.#tables.state.levels.flat().find(({ id }) => id === tableId);
-    if (table === undefined) return "mended";
+    if (table === undefined) return "refetched";
     const { reader, flushingSequence } = this.#tables.version.handles.get(tableId)!;
     const { slotRecordCounts } = reader.properties;
     const damage = await this.#findDamage(table);
     if (damage === undefined) return "failed";
     if (damage.holes.length === 0) return "intact";
     const filteredSequence = damage.lacksFilter ? this.#tables.flushingSequence : flushingSequence;
-    const since = Math.max(filteredSequence, this.#mendedSequence);
+    const since = Math.max(filteredSequence, this.#refetchedSequence);
     this.needsTombstones = damage.lacksFilter;
     try {
       const fetched = await fetchHoles(damage, since, source);
@@ -135,9 +141,9 @@ export class TableMending {
         if (pauses === FLUSH_PAUSES_MAX || !(await source.pause())) return "unflushed";
         if (this.#isClosed) return "failed";
       }
-      this.#mendedSequence = fetched.asOf;
-      await this.#compactor.mend(tableId, { ...damage, holes: fetched.holes, slotRecordCounts });
-      return this.#tables.version.handles.has(tableId) ? "failed" : "mended";
+      this.#refetchedSequence = fetched.asOf;
+      await this.#compactor.refetch(tableId, { ...damage, holes: fetched.holes, slotRecordCounts });
+      return this.#tables.version.handles.has(tableId) ? "failed" : "refetched";
     } finally {
       this.needsTombstones = false;
     }
@@ -183,8 +189,8 @@ async function fetchHoles(
   damage: TableDamage,
   since: number,
   source: RangeSource,
-): Promise<{ holes: MendedHole[]; asOf: number } | "unanswered" | "too-large"> {
-  const holes: MendedHole[] = [];
+): Promise<{ holes: RefetchedHole[]; asOf: number } | "unanswered" | "too-large"> {
+  const holes: RefetchedHole[] = [];
   let asOf = since;
   let bytes = 0;
   for (const hole of damage.holes) {

@@ -1,6 +1,6 @@
 /**
- * Two engines flush the same records at different times, and so have different tables. One gets wrong bits, and mends them from the
- * other. DKV_MENDING_SEEDS sets the number of random histories.
+ * Two engines flush the same records at different times, and so have different tables. One gets wrong bits, and refetches them from the
+ * other. DKV_REFETCH_SEEDS sets the number of random histories.
  */
 import { describe, expect, test } from "bun:test";
 import { RecordType } from "../../src/base/record/record.ts";
@@ -19,9 +19,9 @@ import {
 } from "../../src/lsm/keys/record-range.ts";
 import type { Lsm } from "../../src/lsm/lsm.ts";
 import type { TableMeta } from "../../src/lsm/manifest/version-edit.ts";
-import type { MendOutcome } from "../../src/lsm/mending.ts";
 import { FindStatus } from "../../src/lsm/table/table-reader.ts";
 import { tablePath } from "../../src/lsm/table/table-writer.ts";
+import type { RefetchOutcome } from "../../src/lsm/table-refetch.ts";
 import type { LsmTuning } from "../../src/lsm/tuning.ts";
 import { InlineExecutor } from "../../src/lsm/worker/storage-executor.ts";
 import { ArenaBuilder, queryOf, type RecordSpec, valueTextOf } from "../support/arena.ts";
@@ -31,7 +31,7 @@ import { openLsm } from "./lsm-support.ts";
 import { plain, seededRandom, viewOf } from "./table-support.ts";
 
 const { VALUE, TOMBSTONE, CHUNKED, CHUNK } = RecordType;
-const SEEDS = Number(process.env["DKV_MENDING_SEEDS"] ?? 4);
+const SEEDS = Number(process.env["DKV_REFETCH_SEEDS"] ?? 4);
 const NO_DELTAS = new Float64Array(STORED_SLOT_COUNT);
 const TINY: Partial<LsmTuning> = {
   blockBytes: 256,
@@ -159,23 +159,23 @@ class Member {
     await corruption.running;
   }
 
-  /** Mends all corrupt tables. Each side flushes only if the mend asks for that. `meanwhile` runs before and after each answer. */
-  async mendFrom(other: Member, meanwhile: () => unknown = () => {}): Promise<MendOutcome[]> {
+  /** Refetches all corrupt tables. Each side flushes only if the refetch asks for that. `meanwhile` runs before and after each answer. */
+  async refetchFrom(other: Member, meanwhile: () => unknown = () => {}): Promise<RefetchOutcome[]> {
     const flushIfAsked = async (member: Member) => {
-      if (member.lsm.mending.takeFlushRequest()) await member.flush();
+      if (member.lsm.refetcher.takeFlushRequest()) await member.flush();
       return true;
     };
     const ask = async <T>(question: Uint8Array, decode: (bytes: Uint8Array) => T | undefined) => {
       await meanwhile();
-      let answer = await other.lsm.mending.answer(question);
+      let answer = await other.lsm.refetcher.answer(question);
       await flushIfAsked(other);
-      answer ??= await other.lsm.mending.answer(question);
+      answer ??= await other.lsm.refetcher.answer(question);
       await meanwhile();
       return answer && decode(answer);
     };
-    const outcomes: MendOutcome[] = [];
-    for (const id of this.lsm.mending.corruptIds)
-      outcomes.push(await this.lsm.mending.mend(id, { ask, pause: () => flushIfAsked(this) }));
+    const outcomes: RefetchOutcome[] = [];
+    for (const id of this.lsm.refetcher.corruptIds)
+      outcomes.push(await this.lsm.refetcher.refetch(id, { ask, pause: () => flushIfAsked(this) }));
     return outcomes;
   }
 
@@ -208,7 +208,7 @@ function newSet(tuning = UNMERGED) {
   return { history, sick: new Member(history, tuning), other: new Member(history, tuning) };
 }
 
-describe("TableMending", () => {
+describe("TableRefetcher", () => {
   for (let seed = 1; seed <= SEEDS; seed++)
     test(`leaves the values of a random history (seed ${seed})`, async () => {
       const random = seededRandom(seed);
@@ -225,8 +225,8 @@ describe("TableMending", () => {
         if (random(3) === 0) await other.lsm.compactFully();
         for (const table of sick.lsm.tables.filter(() => random(3) === 0))
           if (sick.lsm.hasTable(table.id)) await sick.corrupt(table, random(table.bytes >> 1));
-        const outcomes = await sick.mendFrom(other, () => write(random(10)));
-        expect(outcomes.filter((each) => each !== "mended" && each !== "intact")).toEqual([]);
+        const outcomes = await sick.refetchFrom(other, () => write(random(10)));
+        expect(outcomes.filter((each) => each !== "refetched" && each !== "intact")).toEqual([]);
         await sick.flush();
         const { values } = history;
         expect([...values.keys()].filter((key) => sick.get(key) !== values.get(key))).toEqual([]);
@@ -244,7 +244,7 @@ describe("TableMending", () => {
     await other.flush();
     await other.lsm.compactFully();
     await sick.corrupt(sick.lsm.levels[0]![0]!);
-    expect(await sick.mendFrom(other)).toEqual(["mended"]);
+    expect(await sick.refetchFrom(other)).toEqual(["refetched"]);
     await sick.expectHistory();
   });
 
@@ -255,7 +255,7 @@ describe("TableMending", () => {
     history.set("key", "new");
     await sick.flush();
     await sick.corrupt(sick.lsm.tables[0]!);
-    expect(await sick.mendFrom(other)).toEqual(["mended"]);
+    expect(await sick.refetchFrom(other)).toEqual(["refetched"]);
     await sick.expectHistory();
   });
 
@@ -266,7 +266,7 @@ describe("TableMending", () => {
     history.set("key", "new");
     await other.flush();
     await sick.corrupt(sick.lsm.tables[0]!);
-    expect(await sick.mendFrom(other)).toEqual(["mended"]);
+    expect(await sick.refetchFrom(other)).toEqual(["refetched"]);
     expect([sick.get("key"), sick.lsm.flushedSequence]).toEqual(["new", history.nextSequence]);
   });
 
@@ -278,7 +278,7 @@ describe("TableMending", () => {
     await other.flush();
     await other.lsm.compactFully();
     await sick.corrupt(sick.lsm.tables[0]!);
-    expect(await sick.mendFrom(other)).toEqual(["mended"]);
+    expect(await sick.refetchFrom(other)).toEqual(["refetched"]);
     await sick.lsm.compactFully();
     finish();
     await sick.expectHistory();
@@ -298,7 +298,7 @@ describe("TableMending", () => {
     for (let i = 0; i < 2; i++) await other.lsm.compactFully();
     const newest = sick.lsm.levels[0]![0]!;
     await sick.corrupt(newest, newest.bytes - 1);
-    expect(await sick.mendFrom(other)).toEqual(["mended"]);
+    expect(await sick.refetchFrom(other)).toEqual(["refetched"]);
     await sick.expectHistory();
   });
 
@@ -313,7 +313,7 @@ describe("TableMending", () => {
     history.deleteSlots(queryOf(middle!).slot, queryOf(middle!).slot + 1);
     await sick.flush();
     expect(sick.lsm.info.rangeDeletions).toBe(0);
-    expect(await sick.mendFrom(other)).toEqual(["mended"]);
+    expect(await sick.refetchFrom(other)).toEqual(["refetched"]);
     await sick.expectHistory();
   });
 
@@ -322,7 +322,7 @@ describe("TableMending", () => {
     for (let i = 0; i < 30; i++) history.set(`key-${i}`, "value");
     await sick.flush();
     await sick.corrupt(sick.lsm.tables[0]!, sick.lsm.tables[0]!.bytes - 1);
-    expect(await sick.mendFrom(other)).toEqual(["mended"]);
+    expect(await sick.refetchFrom(other)).toEqual(["refetched"]);
     await sick.expectHistory();
   });
 
@@ -345,7 +345,7 @@ describe("TableMending", () => {
       history.delete(brief!);
       await sick.flush();
       await sick.corrupt(sick.lsm.tables[0]!, sick.lsm.tables[0]!.bytes - 1);
-      expect(await sick.mendFrom(other)).toEqual(["mended"]);
+      expect(await sick.refetchFrom(other)).toEqual(["refetched"]);
       await sick.expectHistory();
     });
 
@@ -353,7 +353,7 @@ describe("TableMending", () => {
       const { history, sick, other } = await withBriefKey();
       const { id, bytes } = sick.lsm.tables[0]!;
       await sick.corrupt(sick.lsm.tables[0]!, bytes - 1);
-      // A merge fails with the table, so only the mend replaces it.
+      // A merge fails with the table, so only the refetch replaces it.
       await sick.lsm.waitIdle();
       history.delete(brief!);
       // The flush can read the filter again, as it can one that is too large for a question.
@@ -361,7 +361,7 @@ describe("TableMending", () => {
       const restoreFilter = () => {
         if (flipCount++ === 0) flipBitAt(sick.files, tablePath("/lsm", id), bytes - 1);
       };
-      expect(await sick.mendFrom(other, restoreFilter)).toEqual(["mended"]);
+      expect(await sick.refetchFrom(other, restoreFilter)).toEqual(["refetched"]);
       await sick.expectHistory();
     });
 
@@ -376,7 +376,7 @@ describe("TableMending", () => {
       await sick.flush();
       sick.afterFlushJob = undefined;
       await sick.corrupt(sick.lsm.tables[0]!);
-      expect(await sick.mendFrom(other)).toEqual(["mended"]);
+      expect(await sick.refetchFrom(other)).toEqual(["refetched"]);
       await sick.expectHistory();
     });
   });
@@ -400,7 +400,7 @@ describe("TableMending", () => {
         .flat()
         .find((table) => table.tombstoneCount > 0)!,
     );
-    expect(await sick.mendFrom(other)).toEqual(["mended"]);
+    expect(await sick.refetchFrom(other)).toEqual(["refetched"]);
     await sick.expectHistory();
     expect(sick.lsm.find(chunk, new RecordView())).toBe(FindStatus.ABSENT);
   });
@@ -416,7 +416,7 @@ describe("TableMending", () => {
     expect(sweeps.next(2000)).toBeUndefined();
     sweeps.noteGap();
     await sick.corrupt(sick.lsm.levels[0]![1]!);
-    expect(await sick.mendFrom(other)).toEqual(["mended"]);
+    expect(await sick.refetchFrom(other)).toEqual(["refetched"]);
     corruption.maintain();
     expect(await sweeps.next(2000)).toBeDefined();
   });
@@ -431,7 +431,7 @@ describe("TableMending", () => {
       await sick.corrupt(tables[0]!);
       if (what === "a lost key") other.lsm.corruption.noteLoss(new Error("lost") as never);
       else await other.corrupt(other.lsm.tables[0]!);
-      expect([await sick.mendFrom(other), sick.lsm.tables]).toEqual([["unanswered"], tables]);
+      expect([await sick.refetchFrom(other), sick.lsm.tables]).toEqual([["unanswered"], tables]);
     },
   );
 });
