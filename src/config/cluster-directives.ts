@@ -179,9 +179,9 @@ export const CLUSTER = {
     default: "crc32",
     help: "The hash that places keys in slots. A directory and a cluster keep the one that they were made with, and refuse a node with the other. `crc16` is Redis's: stock cluster clients then send each command straight to its owner. `crc32`: most of their commands are forwarded.",
   }),
-  "cluster-write-in-doubt": settable("cluster", choice("error", "close"), {
-    default: "error",
-    help: "What a client gets if its node cannot give the reply to a command, as after a failover. `error`: TRYAGAIN if nothing was written, and UNKNOWN if the outcome stays unknown. `close`: its connection ends after the earlier replies. Most libraries then send the command again without an error, and may write twice.",
+  "cluster-write-in-doubt": settable("cluster", choice("auto", "error", "close"), {
+    default: "auto",
+    help: "What a client gets if its node cannot give the reply to a command, as after a failover. `error`: TRYAGAIN if nothing was written, and UNKNOWN if the outcome stays unknown. `close`: its connection ends after the earlier replies. Most libraries then send the command again without an error, and may write twice. `auto` is `error`.",
   }),
   "cluster-redirect": settable("cluster", choice("auto", "moved", "forward"), {
     default: "auto",
