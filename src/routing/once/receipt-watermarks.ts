@@ -120,7 +120,7 @@ export class ReceiptWatermarks {
       if (!sets.some((set) => set.id === id)) this.#floors.delete(id);
   }
 
-  #ask({ writer }: TopologySet, floor: SetFloor): void {
+  #ask({ writer, slots }: TopologySet, floor: SetFloor): void {
     const { clock, forwarder } = this.#parts;
     floor.askedMs = clock.monotonicMs();
     if (floor.isAsked || !takesQuestions(writer)) return;
@@ -132,7 +132,8 @@ export class ReceiptWatermarks {
       settle(outcome) {
         const told = outcome.kind === "reply" ? decodeFloor(outcome.bytes) : undefined;
         floor.isAsked = false;
-        if (told === undefined) return;
+        // A new set gets the format of receipts with its first slots.
+        if (told === undefined || (told.index === 0 && slots.length === 0)) return;
         floor.told = { ...told, writerId: writer.id };
         floor.toldMs = clock.monotonicMs();
         floor.termsFor = undefined;

@@ -19,6 +19,7 @@ class Rig {
   readonly sets: TopologySet[];
   readonly floors: ReceiptWatermarks;
   isSilent = false;
+  hasReceipts = true;
   questionCount = 0;
 
   constructor(setCount: number) {
@@ -31,7 +32,10 @@ class Rig {
       forwarder: {
         forward: (_, [unit]) => {
           this.questionCount++;
-          const bytes = encodeFloor({ epoch: 1, index: clock.monotonicMs() });
+          const bytes = encodeFloor({
+            epoch: 1,
+            index: this.hasReceipts ? clock.monotonicMs() : 0,
+          });
           if (!this.isSilent) unit!.settle({ kind: "reply", bytes });
         },
         abandon: () => undefined,
@@ -53,6 +57,16 @@ test.each([1, 10, 11, 100])(
     expect(nowMs - oldestMs).toBeLessThanOrEqual(10_000);
   },
 );
+
+test("a writer without receipts is believed only if its set has slots", () => {
+  const rig = new Rig(2);
+  const { clock, floors } = rig;
+  const [old, added] = rig.sets as [TopologySet, TopologySet];
+  rig.hasReceipts = false;
+  for (const set of [old, { ...added, slots: [] }]) floors.termsOf(set, clock.monotonicMs());
+  expect(floors.termsOf(old, clock.monotonicMs())).toBeUndefined();
+  expect(floors.termsOf(added, clock.monotonicMs())).toMatchObject({ epoch: 1, floor: 0 });
+});
 
 test("a floor counts neither in a later epoch nor for another writer", () => {
   const rig = new Rig(1);

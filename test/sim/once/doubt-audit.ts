@@ -23,7 +23,7 @@ const TIME_SHARE_MIN = 0.7;
 const OF_WRITER = WITHDRAWN.write.toString().trimEnd();
 const PARTLY_LOST = LOST.beyond.toString().trimEnd();
 
-export type DoubtReason = "time limit" | "deleted log" | "no receipts" | "other";
+export type DoubtReason = "time limit" | "deleted log" | "no receipts" | "retired set" | "other";
 
 /** The state of all sets at one time. */
 interface Sample {
@@ -31,6 +31,16 @@ interface Sample {
   /** The lowest of each set's nodes. */
   readonly commitIndexes: ReadonlyMap<string, number>;
   readonly hasReceipts: boolean;
+}
+
+/** When the commands were sent, and the sets that their node has known then. */
+interface Start {
+  readonly startMicros: number;
+  readonly setIds: ReadonlySet<string>;
+}
+
+function setIdsAt({ node }: ClusterServer): Set<string> {
+  return new Set(node.topology.value.sets.map(({ id }) => id));
 }
 
 function selectsInTransaction(commands: readonly Command[]): boolean {
@@ -60,18 +70,19 @@ export class DoubtAudit implements DoubtWatcher {
     if (server?.life !== host) return () => undefined;
     this.#sample(startMicros);
     const { termCount } = server;
+    const setIds = setIdsAt(server);
     const wasWriter = server.member?.role === "writer";
     return (told) => {
       const mayBeDirect = wasWriter || server.termCount > termCount;
       if (told === CONNECTION_END && this.#swarm.endsInDoubt && mayBeDirect) return;
       if (told === PARTLY_LOST && selectsInTransaction(commands)) return;
-      if (host.isAlive) this.#judge(server, told, startMicros);
+      if (host.isAlive) this.#judge(server, told, { startMicros, setIds });
     };
   }
 
-  #judge(server: ClusterServer, told: string, startMicros: number): void {
+  #judge(server: ClusterServer, told: string, start: Start): void {
     const what = `${server.name} has stayed up, and its client gets ${told}`;
-    const reason = this.#reasonOf(told, startMicros, server.life.nowMicros());
+    const reason = this.#reasonOf(server, told, start);
     this.reasons.push(reason);
     if (!this.#isStrict) return;
     if (reason === "other") throw new Error(`an unknown outcome without a reason: ${what}`);
@@ -81,10 +92,10 @@ export class DoubtAudit implements DoubtWatcher {
       throw new Error(`an unknown outcome that no metric counts (${reason}): ${what}`);
   }
 
-  #reasonOf(told: string, startMicros: number, nowMicros: number): DoubtReason {
+  #reasonOf(server: ClusterServer, told: string, { startMicros, setIds }: Start): DoubtReason {
     const before = this.#samples.findLast(({ micros }) => micros <= startMicros - FLOOR_AGE_MICROS);
     if (before?.hasReceipts !== true && this.#swarm.hasOlderNode === true) return "no receipts";
-    const waitedMs = (nowMicros - startMicros) / 1000;
+    const waitedMs = (server.life.nowMicros() - startMicros) / 1000;
     if (told === PARTLY_LOST) return "other";
     // A writer needs no log but that of the epochs.
     if (told === OF_WRITER)
@@ -92,6 +103,8 @@ export class DoubtAudit implements DoubtWatcher {
         TIME_SHARE_MIN * outcomeWaitMs(this.#swarm.quorumTimeoutMs ?? QUORUM_TIMEOUT_MS)
         ? "time limit"
         : "other";
+    // The receipts of a drained set are deleted with it.
+    if (!setIds.isSubsetOf(setIdsAt(server))) return "retired set";
     const lacksFloor = ({ setId, store }: ClusterServer) =>
       partsOf(store).log.firstIndex > (before?.commitIndexes.get(setId ?? "") ?? 0) + 1;
     if (this.#nodes.up.some((each) => each.termCount > 0 && lacksFloor(each))) return "deleted log";
