@@ -87,3 +87,28 @@ test(
   },
   TIMEOUT_MS,
 );
+
+test(
+  "A node of a drained set still lists its keys, also after a restart",
+  () => {
+    const listing = new Listing();
+    const { stage } = listing;
+    const source = stage.writerOf(KEYS[0]!);
+    const link = listing.connect(source);
+    const own = listing.scan(link);
+    const [cursor, begun] = listing.page(link, "0");
+    void source.node.moveRequests.drain(source.setId!, false);
+    stage.until(() => source.node.topology.value.sets.length === 1, "the set is retired");
+    expect([...begun, ...listing.scan(link, cursor)]).toEqual(own);
+    expect(listing.keys(listing.connect(source))).toEqual(own);
+
+    stage.kill(source);
+    const revived = stage.revive(source);
+    stage.pass(30_000);
+    const client = listing.connect(revived);
+    expect([...begun, ...listing.scan(client, cursor)]).toEqual(expect.arrayContaining(own));
+    expect(listing.keys(client)).toEqual(expect.arrayContaining(own));
+    expect(listing.keys(listing.connect(stage.spare))).toEqual([]);
+  },
+  TIMEOUT_MS,
+);
