@@ -44,6 +44,8 @@ export const LOST: Withdrawal = {
     "-UNKNOWN the primary has changed: the command's writes are lost, but its other effects may stay, such as those on the connection. Check them before you send it again\r\n",
   ),
 };
+/** For a lost write that runs again, and is answered then. */
+export const RUNS_AGAIN: Withdrawal = { ...LOST, write: Buffer.alloc(0) };
 /** For requests that another node has forwarded: that node sends refused reads again by itself. */
 export const WITHDRAWN_FROM_PEER: Withdrawal = {
   read: encodeReply("-MOVED 0 :0\r\n"),

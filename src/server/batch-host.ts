@@ -12,6 +12,7 @@ import type { MemoryAccount } from "../base/memory/memory-account.ts";
 import type { Scheduler } from "../base/scheduler.ts";
 import type { Client } from "../execution/client.ts";
 import type { BlockedClients } from "../execution/clients/blocked-clients.ts";
+import type { Transaction } from "../execution/clients/transaction.ts";
 import type { Dispatcher } from "../execution/dispatch/dispatcher.ts";
 import type { ServerContext } from "../execution/handler.ts";
 import type { NodeAuthority } from "../execution/node-authority.ts";
@@ -19,6 +20,7 @@ import type { Broker } from "../execution/pubsub/broker.ts";
 import { Request } from "../resp/request.ts";
 import type { ParserLimits } from "../resp/request-parser.ts";
 import { KeyBatch } from "../store/records/key-batch.ts";
+import { keepCommand, unwatchedTransaction } from "./session/kept-command.ts";
 import type { Session } from "./session/session.ts";
 import { VALUE_TOO_LONG } from "./session/session-closer.ts";
 import { tooBigRequest } from "./session/session-memory.ts";
@@ -151,8 +153,9 @@ export class BatchHost implements SessionHost {
   /** Hot: once a command. */
   execute(session: Session): Promise<void> | undefined {
     if (session.doubt !== undefined) return session.doubt.promise;
+    const transaction = unwatchedTransaction(session);
     const wait = this.#dispatcher.execute(session);
-    if (this.#authority !== undefined && wait === undefined) this.#mark(session);
+    if (this.#authority !== undefined && wait === undefined) this.#mark(session, transaction);
     if (this.#broker.isDue) this.#broker.endCommand(session);
     if (session.tracker !== undefined && wait === undefined)
       this.server.tracking.endCommand(session);
@@ -193,14 +196,21 @@ export class BatchHost implements SessionHost {
    * arrived. So if the set keeps it, no later epoch had begun by then, and the reply needs no lease. If the set does not, the
    * command has written nothing that stays, and neither has a later one of the client.
    */
-  #mark({ outbox }: Session): void {
+  #mark(session: Session, transaction?: Transaction): void {
+    const { outbox } = session;
     let { effect } = this.#dispatcher;
     const { tag } = this.server.store;
-    // A unit that has published is no read. Its messages may leave before that frame's commit, unless they wait for it.
-    if (this.#broker.stagedBytes > 0 && (effect === "read" || effect === "write"))
-      effect = tag < this.#firstIndex ? "beyond" : "write";
-    outbox.mark(effect, Math.max(tag, this.#firstIndex));
+    let proof = Math.max(tag, this.#firstIndex);
     if (this.#isWriters && effect !== "none") this.#hasRead = true;
+    if (this.#broker.stagedBytes > 0 && effect !== "beyond") {
+      // PUBLISH reads nothing, so its proof is the frame that its message waits for.
+      if (effect === "none") proof = Math.max(tag, outbox.awaitedTag);
+      // A unit that has published is no read. Its messages may leave before its reply, unless they wait for a frame of this batch.
+      if (effect !== "none" || proof > this.committed)
+        effect = tag < this.#firstIndex ? "beyond" : "write";
+    }
+    outbox.mark(effect, proof);
+    session.kept = effect === "write" ? keepCommand(session, transaction) : undefined;
   }
 
   /** Fetches the memory that the next requests need. Takes their first arguments for keys, which most of them are. */
@@ -267,13 +277,15 @@ export class BatchHost implements SessionHost {
 
   /** Withdraws the replies that have waited since before `tick`. Those of a session that awaits an outcome have until `writesTick`. */
   withdrawOverdue(tick: number, writesTick: number): void {
-    for (const session of [...this.#gated.items]) {
+    const overdue = new Set<Session>();
+    for (const session of this.#gated.items) {
       const { isGated, waitsSinceTick } = session.outbox;
       if (!isGated || waitsSinceTick >= tick) continue;
       if (waitsSinceTick >= writesTick && session.awaitsOutcome) continue;
-      this.#broker.withdraw();
-      session.withdraw();
+      overdue.add(session);
     }
+    if (overdue.size > 0) this.#broker.withdraw(overdue);
+    for (const session of overdue) if (session.outbox.isGated) session.withdraw();
   }
 
   opened(session: Session): void {

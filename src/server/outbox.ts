@@ -274,6 +274,11 @@ export class Outbox {
     return true;
   }
 
+  /** Whether the reply to the last command is the only one that waits. */
+  get waitsOnlyForLast(): boolean {
+    return this.#firstWaitingMark === this.#markCount - 1;
+  }
+
   /** Tags the replies written since the last call. Returns true if they have to wait and no reply did before. */
   tag(tag: number, round: number, passed: Passed): boolean {
     const end = this.reply.length;

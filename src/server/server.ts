@@ -409,7 +409,7 @@ export class Server {
     while (this.#host.isRunning) await new Promise<void>((resolve) => clock.immediate(resolve));
     this.#authority!.suspend();
     const isUnfed = this.#context.following?.pause();
-    this.#context.broker.withdraw();
+    this.#context.broker.beginDoubt((client) => (client as Session).awaitsOutcome);
     this.#context.tracking.flushStore();
     const { store, scripts } = this.#context;
     const isQuiet = store.suspend();

@@ -3,7 +3,7 @@
  *
  *     PUBLISH alone, its client's writes committed ──────────────────────────┐
  *     in a unit ─► staged ─┬─ the unit ends ─► CommitQueue ─► committed ─────┴─► Deliveries, and the other nodes
- *                          └─ taken back: dropped          └► in doubt: dropped
+ *                          └─ taken back: dropped          └► a step-down: dropped, unless the publisher learns that the frame is kept
  *
  * Messages reach reply buffers only between commands, so a message never lies within a reply, or in one that is taken back.
  */
@@ -12,7 +12,7 @@ import { countWork } from "../../base/progress.ts";
 import { newHole } from "../../resp/reply-writer.ts";
 import type { Store } from "../../store/store.ts";
 import type { Client } from "../client.ts";
-import { CommitQueue, type Notice } from "./commit-queue.ts";
+import { CommitQueue, type Notice, type QueuedNotice } from "./commit-queue.ts";
 import { Deliveries, SHARED_BYTES_MIN } from "./deliveries.ts";
 import { Subscriber } from "./subscriber.ts";
 import { type ChannelKind, TOPIC_KINDS, type Topic, type TopicKind, Topics } from "./topics.ts";
@@ -83,6 +83,8 @@ export class Broker {
   droppedMessages = 0;
   readonly #store: () => Store;
   readonly #queue = new CommitQueue();
+  /** The messages of the clients that wait for the outcome of their writes. */
+  readonly #doubted = new Map<Client, QueuedNotice[]>();
   /** Steps for the end of the open unit, and steps for the case that it is taken back. */
   #staged: ((tag: number) => void)[] = [];
   #undo: UndoStep[] = [];
@@ -166,14 +168,15 @@ export class Broker {
       if (client.subscriber !== undefined) this.deliveries.send(client.subscriber);
       return count;
     }
-    return this.#stageMessage(message);
+    return this.#stageMessage(client, message);
   }
 
-  #stageMessage({ kind, channel, bytes, start, end }: Publication): number {
+  #stageMessage(client: Client, { kind, channel, bytes, start, end }: Publication): number {
     const payload = Buffer.from(bytes.subarray(start, end));
     const notice: Notice = {
       bytes: NOTICE_BYTES + channel.length + payload.length,
       isSentInDoubt: false,
+      publisher: client.routing?.isPeer === true ? undefined : client,
       send: () => this.#send({ kind, channel, bytes: payload, start: 0, end: payload.length }),
     };
     this.stagedBytes += notice.bytes;
@@ -290,13 +293,55 @@ export class Broker {
     this.deliveries.sendAll();
   }
 
-  /** Called when the frames that are not committed may never be. REQUIRES: no command is running. */
-  withdraw(): void {
-    this.#sendCommitted();
-    const notices = this.#queue.take(Number.POSITIVE_INFINITY);
-    const kept = notices.filter((notice) => notice.isSentInDoubt);
-    this.droppedMessages += notices.length - kept.length;
+  /**
+   * Called before the waiting replies of `clients` are withdrawn: drops their messages. Those of other clients still wait for the
+   * quorum. So do key events and the messages of other nodes' clients, unless they hold publishers up. REQUIRES: no command is running.
+   */
+  withdraw(clients: ReadonlySet<Client>): void {
+    const isFull = this.#queue.bytes > QUEUED_BYTES_MAX;
+    this.#sortOut(({ index, notice }) => {
+      const isDropped = notice.publisher === undefined ? isFull : clients.has(notice.publisher);
+      if (isDropped) this.droppedMessages++;
+      else this.#queue.add(index, notice);
+    });
+  }
+
+  /**
+   * Called at a step-down. Keeps the messages of the clients that will learn their outcome, for endDoubt(). Those clients run nothing
+   * until then. Other notices are dropped, since they could arrive after those of the successor. REQUIRES: no command is running.
+   */
+  beginDoubt(awaitsOutcome: (client: Client) => boolean): void {
+    const waits = new Map<Client, boolean>();
+    this.#sortOut((queued) => {
+      const { publisher } = queued.notice;
+      if (publisher === undefined || !waits.getOrInsertComputed(publisher, awaitsOutcome))
+        this.droppedMessages++;
+      else this.#doubted.getOrInsertComputed(publisher, () => []).push(queued);
+    });
+  }
+
+  /** Sends the client's messages that have waited for a frame up to `last`, and drops the others. REQUIRES: no command is running. */
+  endDoubt(client: Client, last: number): void {
+    const doubted = this.#doubted.get(client);
+    if (doubted === undefined) return;
+    this.#doubted.delete(client);
+    const kept = doubted.filter(({ index }) => index <= last).map(({ notice }) => notice);
+    this.droppedMessages += doubted.length - kept.length;
     this.#sendNotices(kept);
+    this.peers?.flush();
+    this.deliveries.sendAll();
+  }
+
+  /** Empties the queue: sends what is committed and all invalidations, and gives the other notices to `take`. */
+  #sortOut(take: (queued: QueuedNotice) => void): void {
+    this.#sendCommitted();
+    const invalidations: Notice[] = [];
+    for (const queued of this.#queue.takeAll()) {
+      countWork(1);
+      if (queued.notice.isSentInDoubt) invalidations.push(queued.notice);
+      else take(queued);
+    }
+    this.#sendNotices(invalidations);
   }
 
   #sendCommitted(): void {

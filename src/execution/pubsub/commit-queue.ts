@@ -2,6 +2,7 @@
  * Messages that wait for the commit of a frame. They leave in the order of their frames, and those of one frame in the order
  * in which they came. A publisher's later message never waits for an earlier frame, so its messages keep their order.
  */
+import type { Client } from "../client.ts";
 
 /** A message, a key event or an invalidation that is ready to be sent. */
 export interface Notice {
@@ -9,7 +10,14 @@ export interface Notice {
   readonly bytes: number;
   /** Whether it is sent even if the outcome of its write is unknown. Only invalidations are. */
   readonly isSentInDoubt: boolean;
+  /** The client of this node that has published the message. */
+  readonly publisher?: Client | undefined;
   send(): void;
+}
+
+export interface QueuedNotice {
+  readonly index: number;
+  readonly notice: Notice;
 }
 
 interface FrameNotices {
@@ -38,6 +46,13 @@ export class CommitQueue {
     if (at > 0 && frames[at - 1]!.index === index) frames[at - 1]!.notices.push(notice);
     else frames.splice(at, 0, { index, notices: [notice] });
     this.#bytes += notice.bytes;
+  }
+
+  takeAll(): QueuedNotice[] {
+    this.#bytes = 0;
+    return this.#frames
+      .splice(0)
+      .flatMap(({ index, notices }) => notices.map((notice) => ({ index, notice })));
   }
 
   /** Removes and returns the notices of the frames up to `committed`. */

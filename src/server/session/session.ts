@@ -16,6 +16,7 @@ import type { ServerContext } from "../../execution/handler.ts";
 import { ReplyBudget } from "../../execution/reply-memory.ts";
 import {
   LOST,
+  RUNS_AGAIN,
   WITHDRAWN,
   WITHDRAWN_FROM_PEER,
   type Withdrawal,
@@ -24,6 +25,7 @@ import type { Piece, ReplyWriter } from "../../resp/reply-writer.ts";
 import type { Request } from "../../resp/request.ts";
 import { endsInDoubt } from "../../routing/write-in-doubt.ts";
 import type { Store } from "../../store/store.ts";
+import { canRunAgain, type KeptCommand } from "./kept-command.ts";
 import { SessionCloser } from "./session-closer.ts";
 import { SessionMemory } from "./session-memory.ts";
 import { SessionReader } from "./session-reader.ts";
@@ -46,6 +48,8 @@ export class Session extends SessionCore {
   #silentTag = 0;
   /** Set while the outcome of the client's writes is looked for (own-doubts.ts). No command runs until it resolves. */
   doubt: PromiseWithResolvers<void> | undefined = undefined;
+  /** Undefined unless the last command is of a kind that is kept, and its reply waits. */
+  kept: KeptCommand | undefined = undefined;
   /** Memory of the client when ClientEviction last counted it. */
   takenBytes = 0;
   /** Called whenever the session has stopped running; undefined unless input of another node waits for that. */
@@ -191,6 +195,7 @@ export class Session extends SessionCore {
   release(): void {
     if (this.state !== "running") this.send();
     if (this.outbox.isGated) this.host.gate(this);
+    else this.kept = undefined;
     this.settle();
   }
 
@@ -201,6 +206,7 @@ export class Session extends SessionCore {
     const isPeer = this.routing?.isPeer === true;
     this.routing?.receipts?.refuseRest();
     if (!isPeer) host.server.cluster!.router.countDoubts(outbox.countWaitingWrites(host), false);
+    host.server.broker.endDoubt(this, 0);
     const isSilent = this.doubt !== undefined && this.#silentTag > 0;
     this.#giveUp(isPeer ? WITHDRAWN_FROM_PEER : WITHDRAWN, this.#endsInDoubt(isSilent));
   }
@@ -228,13 +234,24 @@ export class Session extends SessionCore {
     return true;
   }
 
-  /** Sends the replies that the frames up to `last` prove, and refuses the others. REQUIRES: the session is not running. */
+  /** Sends the replies that the frames up to `last` prove, and refuses the others or runs one again. REQUIRES: no session is running. */
   endDoubt(last: number): void {
-    const { outbox, host } = this;
+    const { outbox, host, kept } = this;
+    host.server.broker.endDoubt(this, last);
     host.server.cluster!.router.countDoubts(outbox.countWaitingWrites(host), true);
     const isSilentLost = this.#silentTag > last;
     const areProven = !this.isClosed && !isSilentLost && outbox.passProven(last);
-    this.#giveUp(LOST, !areProven && this.#endsInDoubt(isSilentLost));
+    const isLastLost = !areProven && !this.isClosed && !isSilentLost && outbox.waitsOnlyForLast;
+    if (isLastLost && kept !== undefined && canRunAgain(this, kept)) this.#runAgain(kept);
+    else this.#giveUp(LOST, !areProven && this.#endsInDoubt(isSilentLost));
+  }
+
+  #runAgain({ request, transaction }: KeptCommand): void {
+    this.#giveUp(RUNS_AGAIN, false);
+    if (this.isClosed) return;
+    this.transaction = transaction;
+    this.request = request;
+    this.run();
   }
 
   /** Replaces the replies that still wait, or ends the connection in their place. */

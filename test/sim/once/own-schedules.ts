@@ -3,7 +3,7 @@
  * the set has kept its write, and a refusal if it has not.
  */
 import { commandNamed } from "../../../src/execution/table/command-table.ts";
-import type { Reply } from "../cluster/client-link.ts";
+import type { Command, Reply } from "../cluster/client-link.ts";
 import type { ClusterServer } from "../cluster/cluster-server.ts";
 import type { EntryKind } from "./own-books.ts";
 import { expectSituation, logOf, Scene } from "./scene.ts";
@@ -68,12 +68,14 @@ function partitionHeals(stage: Stage, fate: Fate, lanes: typeof LANES): void {
     const { coordinator } = scene.writer;
     const isAlone = stage.random.chance(0.5);
     if (isAlone) coordinator.suspend();
+    const isRunAgain = kinds.length === 1 && kinds[0] === "transaction";
     scene.send(kinds);
     depose(scene, fate);
     stage.pass(stage.random.below(3000));
     if (isAlone) coordinator.resume();
     stage.heal();
-    finish(scene, fate);
+    if (isRunAgain) scene.finish();
+    else finish(scene, fate);
   }
 }
 
@@ -191,9 +193,93 @@ function popIsInDoubt(stage: Stage, fate: Fate): void {
   stage.isolate(writer);
   scene.awaitSuccessor(fate === "copied");
   stage.heal();
-  for (const exchange of [push, pop]) expectOutcome(stage.repliesOf(exchange)[0]!, fate);
+  expectOutcome(stage.repliesOf(push)[0]!, fate);
+  if (fate === "lost") stage.ask(stage.connect(writer)[0]!, [["RPUSH", queue, "next"]]);
+  const [popped] = allDone(stage.repliesOf(pop));
+  if (`${popped!.value}` !== `${queue},${fate === "lost" ? "next" : "job"}`)
+    throw new Error(`BRPOP answers ${popped!.text}`);
   const [left] = stage.ask(link, [["LLEN", queue]]);
   if (left!.value !== 0) throw new Error(`${left!.value} jobs are left`);
+}
+
+/** Each list of requests has a transaction that is lost, and must not run again. */
+function transactionStaysLost(stage: Stage): void {
+  const transaction = (key: string, ...more: Command[]) => [
+    ...[["MULTI"], ["INCR", key]],
+    ...[...more, ["EXEC"]],
+  ];
+  for (const requestsOf of [
+    (key: string) => [["INCR", key], ...transaction(key)],
+    (key: string) => [...transaction(key), ["GET", key]],
+    (key: string) => [["WATCH", key], ...transaction(key)],
+  ]) {
+    const scene = atWriter(stage);
+    const { count } = scene.book.keys;
+    const [before] = stage.ask(scene.link, [["GET", count]]);
+    const exchange = stage.send(scene.link, requestsOf(count));
+    scene.stopAt("lost");
+    scene.awaitSuccessor(false);
+    stage.heal();
+    expectOutcome(stage.repliesOf(exchange).at(-1)!, "lost");
+    const [after] = stage.ask(scene.link, [["GET", count]]);
+    if (after!.value !== before!.value) throw new Error("a refused transaction has written");
+  }
+}
+
+/** Returns a function that gives the channel's first message. An empty request has no reply, so that message takes its place. */
+function listen(stage: Stage, server: ClusterServer, channel: string): () => unknown {
+  const exchange = stage.send(stage.connect(server)[0]!, [["SUBSCRIBE", channel], []]);
+  stage.pass(200);
+  return () => {
+    stage.ask(stage.connect(server)[0]!, [["PUBLISH", channel, "none"]]);
+    return (stage.repliesOf(exchange)[1]!.value as string[])[2];
+  };
+}
+
+/** PUBLISH has to be answered if and only if its message is sent. */
+function messageFollowsWrite(stage: Stage, fate: Fate): void {
+  for (const isInTransaction of [false, true]) {
+    const scene = atWriter(stage);
+    const { count } = scene.book.keys;
+    const firstMessage = listen(stage, scene.writer, count);
+    const pair = [
+      ["INCR", count],
+      ["PUBLISH", count, "news"],
+    ];
+    const requests = isInTransaction ? [["MULTI"], ...pair, ["EXEC"], ["PING"]] : pair;
+    const exchange = stage.send(scene.link, requests);
+    scene.stopAt(fate);
+    stage.isolate(scene.writer);
+    scene.awaitSuccessor(fate === "copied");
+    stage.heal();
+    expectOutcome(stage.repliesOf(exchange).at(isInTransaction ? -2 : -1)!, fate);
+    const message = firstMessage();
+    if (message !== (fate === "lost" ? "none" : "news"))
+      throw new Error(`the message of a ${fate} write is ${message}`);
+  }
+}
+
+/** Another client's read is given up before the replicas return. */
+function messageOutlastsStall(stage: Stage): void {
+  const { writer, link, book } = atWriter(stage);
+  const { count } = book.keys;
+  const firstMessage = listen(stage, writer, count);
+  const [reader] = stage.connect(writer);
+  const processes = stage.replicasOf(writer).map(({ life }) => life.process);
+  for (const process of processes) process.pause();
+  const exchange = stage.send(link, [
+    ["MULTI"],
+    ["INCR", count],
+    ["PUBLISH", count, "news"],
+    ["EXEC"],
+  ]);
+  stage.pass(100);
+  const read = stage.send(reader!, [["GET", count]]);
+  stage.pass(STALL_MS);
+  expectSituation(read.replies?.[0]?.outcome === "refused", "the read is given up");
+  for (const process of processes) process.resume();
+  allDone(stage.repliesOf(exchange));
+  if (firstMessage() !== "news") throw new Error("the message of an answered write is lost");
 }
 
 function partitionLasts(stage: Stage): void {
@@ -235,6 +321,9 @@ export const OWN_SCHEDULES: Readonly<Record<string, Schedule>> = {
   },
   "it reads without a lease after a write that is kept": { play: readFollowsWrite },
   ...atMoments("it has served BRPOP", popIsInDoubt, FATES),
+  "a lost transaction is not alone, or has a watch": { play: transactionStaysLost },
+  ...atMoments("a message follows the write", messageFollowsWrite, FATES),
+  "a message waits through a stall": { play: messageOutlastsStall },
   "its partition outlasts the time limit": { play: partitionLasts },
   "a lost transaction has changed its connection": { play: selectOutlastsWrite },
 };

@@ -4,9 +4,9 @@
  * Replies and data have to be equal, apart from the times in them.
  *
  * With `isDirect` the clients are the writer's own. It stays up, and its successor has all of the batch or none. In that case each
- * write has to be refused, and the data to be as before.
+ * write has to be refused, and the data to be as before. Only a blocking command runs again.
  */
-import type { CommandSpec } from "../../../src/execution/table/command-table.ts";
+import { type CommandSpec, FLAG_BLOCKING } from "../../../src/execution/table/command-table.ts";
 import { LOST } from "../../../src/execution/withdraw-replies.ts";
 import { FRAME_SHARED } from "../../../src/store/units/interrupt.ts";
 import { LIBRARY, SCRIPT } from "../../commands/generated/command-forms.ts";
@@ -83,7 +83,9 @@ export class WriteBatch {
       for (const [at, result] of this.#run(cases, disturbance).entries())
         for (const part of ["reply", "after"] as const) {
           const refused = { reply: LOST.write.toString(), after: result.before };
-          const due = disturbance === "lost with the role" ? refused : calm[at]!;
+          const isRefused =
+            disturbance === "lost with the role" && !cases[at]!.spec.has(FLAG_BLOCKING);
+          const due = isRefused ? refused : calm[at]!;
           const [found, expected] = [result[part], due[part]];
           if (found === expected) continue;
           faults.push(
