@@ -62,9 +62,10 @@ export function withEditedPasswords(
   const added = now.filter((rule) => !before.includes(rule) && !has(rule));
   const removed = before.filter((rule) => !now.includes(rule) && has(rule));
   if (added.length + removed.length === 0) return stored;
-  if (!before.some((rule) => has(rule) || now.includes(rule))) rules.passwords.clear();
   for (const rule of removed) rules.passwords.delete(rule.slice(1));
   for (const rule of added) rules.apply(rule);
+  const areAllReplaced = removed.length === 0 && !before.some((rule) => now.includes(rule));
+  if (areAllReplaced) rules.passwords.clear();
   if (rules.passwords.size === 0) for (const rule of now) rules.apply(rule);
   return new Map(stored).set(DEFAULT_USER, rules.text());
 }

@@ -218,6 +218,13 @@ describe.each([
     const users = site.start(0, ...password("first"), "--requirepass-also", "second");
     expect(passwordsOf(users)).toEqual(["second", "third"]);
   });
+
+  test("keeps the password of a command that the edit has, too, beside a second one", () => {
+    const site = new Site(isCluster);
+    site.set(site.start(0, ...password("first")), "default", "third");
+    const users = site.start(0, ...password("third"), "--requirepass-also", "second");
+    expect(passwordsOf(users)).toEqual(["second", "third"]);
+  });
 });
 
 describe("a server by itself", () => {
