@@ -7,7 +7,14 @@
  *     <dir>/7000/  7000.log   its data, its log
  */
 
-import { existsSync, readdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
+import {
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  writeFileSync,
+} from "node:fs";
 import { join } from "node:path";
 import type { SlotHash } from "../src/base/slots/slot.ts";
 
@@ -113,13 +120,17 @@ export class ClusterDirectory {
   }
 
   #ownLines(port: number): string[] {
-    const dir = join(this.path, `${port}`);
-    return [`port ${port}`, `dir "${dir}"`, `http-port ${port + HTTP_OFFSET}`];
+    return [`port ${port}`, `dir "${this.#dataOf(port)}"`, `http-port ${port + HTTP_OFFSET}`];
+  }
+
+  #dataOf(port: number): string {
+    return join(this.path, `${port}`);
   }
 
   /** Whole when it appears: somebody else may be looking. */
   #writeLines(port: number, lines: readonly string[]): void {
     const file = this.configFile(port);
+    mkdirSync(this.#dataOf(port), { recursive: true });
     writeFileSync(`${file}.new`, lines.join("\n"));
     renameSync(`${file}.new`, file);
   }
