@@ -27,7 +27,8 @@ test("each file that declares tests runs in exactly one tier, or in a campaign",
   );
   const both = [...chosenBy(), ...chosenBy("--long")];
   expect(new Set(both).size).toBe(both.length);
-  const isOfCampaign = (file: string) => /^test\/(helm\/.*\.long|peers\/.*\.peers)\.ts$/.test(file);
+  const isOfCampaign = (file: string) =>
+    /^test\/(helm\/.*\.long|peers\/.*\.peers|upgrade\/main)\.ts$/.test(file);
   expect(declaring.length).toBeGreaterThan(400);
   expect(declaring.filter((file) => both.includes(file) === isOfCampaign(file))).toEqual([]);
 });

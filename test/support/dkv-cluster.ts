@@ -232,6 +232,8 @@ export class DkvCluster {
       const { sets, nodesPerSet, spares = 0, absent = 0 } = options;
       for (let left = sets * nodesPerSet + spares - absent; left > 0; left--) cluster.add();
       if (absent === 0) await cluster.untilServing();
+      if (absent === 0 && !cluster.nodes.some(({ isRunning }) => isRunning))
+        throw new Error(`all nodes have ended:\n${cluster.nodes[0]?.lastWords}`);
     } catch (error) {
       await cluster.stop();
       throw error;

@@ -195,7 +195,9 @@ describe.skipIf(whyNoZookeeper() !== "")("cluster check --bundle", () => {
       join(secrets, "aws"),
       `AWS_ACCESS_KEY_ID=${PLANTED}id\nAWS_SECRET_ACCESS_KEY=${PLANTED}\n`,
     );
-    const planted = ALL_NAMES.filter((name) => lookUp(name)!.isSecret && name !== "requirepass");
+    const planted = ALL_NAMES.filter(
+      (name) => lookUp(name)!.isSecret && !name.startsWith("requirepass"),
+    );
     const flags = [
       ...planted.flatMap((name) => [`--${name}`, `${PLANTED}:${PLANTED.repeat(3)}`]),
       ...[
@@ -245,6 +247,15 @@ describe.skipIf(whyNoZookeeper() !== "")("cluster check --bundle", () => {
   test("has each node that answers, names the one that is down, and has nothing that was planted", async () => {
     const [first, second, third] = nodes.nodes as [ClusterProcess, ClusterProcess, ClusterProcess];
     await plant(first);
+    await second.stop();
+    second.launch(["--requirepass", PASSWORD, "--requirepass-also", `${PLANTED}other`]);
+    await until("the second node is back", async () => {
+      const [, info] = await second.pipeline([
+        ["AUTH", PASSWORD],
+        ["CLUSTER", "SHOW", "INFO"],
+      ]);
+      return `${info}`.includes("cluster_state:ok");
+    });
     await third.kill();
     await until("the backup has failed", async () =>
       nodes.nodes.some(({ output }) => output.includes("InvalidAccessKeyId")),
