@@ -105,7 +105,9 @@ test(
     const { clients } = await beforeJoin();
     const [client] = clients;
     const key = cluster.keyOf(1, 3, `new${there}`);
-    cluster.clock.shiftMs += 10;
+    // For a while, a set also lists the keys of slots that have left it.
+    const afterMovesMs = 120_000;
+    cluster.clock.shiftMs += afterMovesMs;
     cluster.elect(1, -1);
     cluster.elect(1, 0);
     expect(await ask(await fixture.named(1), `SET ${key} 1`)).toEqual([OK]);
@@ -117,8 +119,10 @@ test(
       SLOTS.filter((slot) => owners[slot] === 1),
       1,
     );
+    cluster.clock.shiftMs += afterMovesMs;
     expect(await ask(client!, `KEYS ${key}`)).toEqual([`*1\r\n${bulk(key)}`]);
     expect(await ask(client!, `GET ${key}`)).toEqual([fixture.movedTo(key)]);
+    cluster.clock.shiftMs += afterMovesMs;
     expect(await ask(client!, `KEYS ${key}`)).toEqual(["*0\r\n"]);
   },
   TIMEOUT_MS,
