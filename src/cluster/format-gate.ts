@@ -7,20 +7,13 @@
  *                                     its writer never hears it: it becomes no member, and a member is dropped
  *     moves of slots                  wait while a node of the destination reads less than the source's log
  *
- * A node without the plain mode refuses a plain cluster when it starts. If it has started just before a change, it gets no frames.
- * The same holds for a node without users in a cluster that has some.
+ * A node that is older than OLDEST_PEER gets no link at all (old-peers.ts).
  *
  * A log that has a format goes on with it, so an old node that joins later stops no client.
  */
 
 import type { Logger } from "../base/logger.ts";
-import {
-  FORMATS,
-  type FormatRow,
-  formatOfVersion,
-  knowsPlainMode,
-  knowsUsers,
-} from "../base/record/formats.ts";
+import { FORMATS, type FormatRow, formatOfVersion } from "../base/record/formats.ts";
 import { Refusal } from "../base/reply-errors.ts";
 import type { CurrentTopology } from "./current-topology.ts";
 import type { Peers } from "./member/frame-shipper.ts";
@@ -79,16 +72,12 @@ export interface FormatGateOptions {
   readonly logger: Logger;
   /** Returns the format of this node's log. */
   logFormat(): number;
-  /** Returns true if the cluster has stored users. */
-  hasUsers?(): boolean;
   readonly formats?: readonly FormatRow[];
 }
 
 interface Reader {
   readonly node: TopologyNode;
   readonly format: number;
-  readonly knowsMode: boolean;
-  readonly knowsUsers: boolean;
 }
 
 export class FormatGate {
@@ -114,14 +103,8 @@ export class FormatGate {
     const { logFormat } = this;
     const reader = this.#readers.get(nodeId) ?? this.#findReader(nodeId);
     if (reader === undefined) return logFormat === this.#formats[0]!.format;
-    const { node } = reader;
-    const lacksUsers = !reader.knowsUsers && this.#options.hasUsers?.() === true;
-    if (reader.format >= logFormat && reader.knowsMode && !lacksUsers) return true;
-    const lack = reader.knowsMode ? "users" : "plain mode";
-    const problem =
-      reader.knowsMode && !lacksUsers
-        ? this.#problemOf(node, logFormat)
-        : `${nameOf(node)} runs dkv ${node.version}, which has no ${lack}: ${adviceFor(node)}`;
+    if (reader.format >= logFormat) return true;
+    const problem = this.#problemOf(reader.node, logFormat);
     if (this.#warnings.get(nodeId) !== problem)
       this.#options.logger.warn({ node: nodeId }, `a node gets no data from here: ${problem}`);
     this.#warnings.set(nodeId, problem);
@@ -173,16 +156,9 @@ export class FormatGate {
   }
 
   #findReader(nodeId: string): Reader | undefined {
-    const { value, isPlain } = this.#options.topology;
-    const node = value.nodeOf(nodeId);
+    const node = this.#options.topology.value.nodeOf(nodeId);
     if (node === undefined) return undefined;
-    const { version } = node;
-    const reader = {
-      node,
-      format: formatOf(node, this.#formats),
-      knowsMode: !isPlain || version === undefined || knowsPlainMode(version),
-      knowsUsers: version === undefined || knowsUsers(version),
-    };
+    const reader = { node, format: formatOf(node, this.#formats) };
     this.#readers.set(nodeId, reader);
     return reader;
   }

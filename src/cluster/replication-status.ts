@@ -108,7 +108,7 @@ export interface ReplicationStatus {
 
 /** What a node has found out about long messages within its set (leadership/step-down-policy.ts). */
 export interface LinksStatus {
-  /** The last trial of the link to each other node. A node before 0.12.0 has none. */
+  /** The last trial of the link to each other node. */
   readonly links: readonly { nodeId: string; outcome: LinkOutcome; msAgo: number }[];
   /** Long messages pass between the other members, but not to or from this node. */
   readonly isCutOff: boolean;

@@ -43,8 +43,6 @@ export interface TopologyNode {
   readonly version?: string;
 }
 
-const VERSION_WITHOUT_MESSAGES = "0.1.0";
-
 export interface TopologySet {
   readonly id: string;
   readonly epoch: number;
@@ -152,12 +150,6 @@ export class Topology {
   nodeOf(nodeId: string): TopologyNode | undefined {
     const set = this.setOf(nodeId);
     return (set === undefined ? this.spares : nodesOf(set)).find(({ id }) => id === nodeId);
-  }
-
-  /** Whether the node is known to have a version with publish and subscribe. */
-  hasMessages(nodeId: string): boolean {
-    const node = this.nodeOf(nodeId);
-    return node !== undefined && node.version !== VERSION_WITHOUT_MESSAGES;
   }
 
   /** Number of nodes, spares included. */

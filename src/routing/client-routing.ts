@@ -58,9 +58,8 @@ export class ClientRouting implements RoutingView {
   ignoresMap = false;
   /** Units in flight, by slot. */
   readonly lanes = new Lanes();
-  /** The state of the connection at its newest unit, and whether units in flight may have an earlier one. */
+  /** The state of the connection at its newest unit. */
   state: ConnectionState | undefined = undefined;
-  hasEarlierStates = false;
   /** The requests of single commands in the lanes. */
   readonly requests = new ByteChunks(REQUEST_BYTES_KEPT);
   /** The number of units that the client has had. */

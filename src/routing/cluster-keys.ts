@@ -12,7 +12,7 @@
  *
  * A client that scans each writer also gets the keys of the slots that have lately left that writer's set (reads/left-slots.ts).
  *
- * Requests to other nodes have a cursor without WHOLE, as earlier versions expect. Replies of earlier versions lack WHOLE,
+ * Requests to other nodes have a cursor without WHOLE. The reply of a node that has just changed to the plain mode lacks WHOLE,
  * too, and may go beyond the slots that the node owns in a row.
  */
 
@@ -217,7 +217,7 @@ export class ClusterKeys implements WholeKeys {
     return topology.value.ownerOf(slot)?.writer?.id === id && !this.#node.isHeld(slot);
   }
 
-  /** The next position after a page from a node of an earlier version, which may return keys beyond its own slots. */
+  /** The next position after a page from a node in the plain mode, which may return keys beyond its own slots. */
   #nextOf(slot: number, next: number): number {
     const run = this.#node.topology.value.runs.find(
       ({ start, end }) => start <= slot && slot <= end,

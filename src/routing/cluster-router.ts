@@ -233,7 +233,6 @@ export class ClusterRouter implements Router {
         else node.forwarder.forward(to, units);
       },
       takesRuns: (to) => node.forwarder.takesRuns?.(to) === true,
-      takesChanges: (to) => to.id === node.id || node.forwarder.takesChanges?.(to) === true,
       carriesReceipts: node.forwarder.carriesReceipts,
       recall: (to, isRecalled) => node.forwarder.recall?.(to, isRecalled),
       abandon: () => node.forwarder.abandon(),

@@ -16,7 +16,7 @@ import { deadlineAfter, UNBLOCKED } from "../execution/clients/blocked-clients.t
 import { encodeWords } from "../resp/request-encoder.ts";
 import type { RoutedClient } from "./client-routing.ts";
 import { commandPlan } from "./forward-plans.ts";
-import { askNode, type Forwarder, knowsClients, type RoutedNode } from "./forward-unit.ts";
+import { askNode, type Forwarder, type RoutedNode } from "./forward-unit.ts";
 import type { Forwarding } from "./forwarding.ts";
 import type { ForwardPlan } from "./lane.ts";
 
@@ -121,16 +121,11 @@ export class CopyWait {
     const writer = this.#set?.writer;
     this.#ending = outcome;
     if (writer === undefined) return;
-    if (knowsClients(writer)) {
-      const notice = { slot: this.#slot, client: this.#ticket, words: ["UNWAIT"] };
-      // After the units of this turn.
-      clock.immediate(() =>
-        askNode(forwarder, writer, { ...notice, kind: "unwait", settle: () => undefined }),
-      );
-    } else if (this.#client.hasLeft) {
-      // An older writer cannot be told, and would not say whether the command has waited.
-      this.#end(undefined);
-    }
+    const notice = { slot: this.#slot, client: this.#ticket, words: ["UNWAIT"] };
+    // After the units of this turn.
+    clock.immediate(() =>
+      askNode(forwarder, writer, { ...notice, kind: "unwait", settle: () => undefined }),
+    );
   }
 
   /** `reply` is undefined if the client has left. */

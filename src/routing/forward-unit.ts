@@ -12,7 +12,6 @@
 
 import { copyBytes } from "../base/bytes/bytes.ts";
 import type { MemoryHolder } from "../base/memory/memory-account.ts";
-import { knowsForwardedClients } from "../base/record/formats.ts";
 import type { ReadIndexPort } from "../cluster/member/read-index-port.ts";
 import type { TopologyNode } from "../cluster/topology.ts";
 import type { IncomingRequest } from "../cluster/transport/forward-server.ts";
@@ -88,7 +87,7 @@ export interface ForwardUnit extends RequestBytes {
   readonly user?: UnitUser | undefined;
   /**
    * The client's address and name, for the owner's slow log, monitors and logs. The address is undefined for a unit of the
-   * node's own, and for an owner that fails knowsClients().
+   * node's own.
    */
   readonly address?: string | undefined;
   readonly clientName?: string | undefined;
@@ -167,8 +166,6 @@ export interface Forwarder {
   forward(node: TopologyNode, units: readonly ForwardUnit[]): void;
   /** Returns true if units for the node may be runs. */
   takesRuns?(node: TopologyNode): boolean;
-  /** Returns true if the units that one client has at the node may differ in the state of their connection (lane.ts). */
-  takesChanges?(node: TopologyNode): boolean;
   /** True if units may be numbered, and the questions about their outcomes be asked. */
   readonly carriesReceipts?: boolean | undefined;
   /** Settles such units at the node as if their time were over. */
@@ -209,7 +206,7 @@ export function askNode(
     slot: question.slot,
     database: question.database,
     user: question.user,
-    address: knowsClients(to) ? question.sender?.address : undefined,
+    address: question.sender?.address,
     clientName: question.sender?.name,
     epoch: 0,
     kind: question.kind ?? "command",
@@ -222,17 +219,6 @@ export function askNode(
   };
   forwarder.forward(to, [unit]);
 }
-
-let lastVersion: string | undefined;
-let isLastKnowing = true;
-
-/** Returns true if `node` passes knowsForwardedClients(). Hot: the last result is kept, since nodes mostly have one version. */
-export const knowsClients = ({ version }: TopologyNode): boolean => {
-  if (version === lastVersion) return isLastKnowing;
-  lastVersion = version;
-  isLastKnowing = version === undefined || knowsForwardedClients(version);
-  return isLastKnowing;
-};
 
 /** Returns true if the unit may use `link`. Binds the unit's watch to that link if it has none. */
 export const mayUse = (link: object | undefined, { watch }: ForwardUnit): boolean => {

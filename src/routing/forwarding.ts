@@ -14,8 +14,7 @@
  * Commands that follow each other in a lane travel as one unit, a run. It becomes single units again at anything but short replies
  * without an error, so the rules below are about single units.
  *
- * Each unit carries the state of its connection, so SELECT, HELLO, AUTH and their like hold up no command. An older owner takes only
- * one state at a time: there the next command waits until the client's lanes have ended.
+ * Each unit carries the state of its connection, so SELECT, HELLO, AUTH and their like hold up no command.
  *
  * Invariant: a write is sent again, or answered with an error on which clients retry, only if it is certain that no log will
  * ever commit it. Reads may be repeated. But no unit is sent again if a later write of its lane may have run.
@@ -41,22 +40,13 @@ import {
   type Forwarder,
   type ForwardOutcome,
   type ForwardUnit,
-  knowsClients,
   lengthOfRequests,
   REFUSED,
   replyOutcome,
   UNKNOWN,
   type UnitUser,
 } from "./forward-unit.ts";
-import {
-  CLOSED,
-  type ConnectionState,
-  type ForwardPlan,
-  isStateOf,
-  Lane,
-  LaneUnit,
-  type UnitListener,
-} from "./lane.ts";
+import { CLOSED, type ForwardPlan, isStateOf, Lane, LaneUnit, type UnitListener } from "./lane.ts";
 import { isSameOwner, LOST_READ_REPLY, LOST_WRITE_REPLY, LostOwners } from "./lost-owners.ts";
 import { Doubts } from "./once/doubts.ts";
 import type { RemoteWatch } from "./remote-watch.ts";
@@ -143,7 +133,7 @@ class Unwatch implements ForwardUnit {
   readonly #onRefused: (unit: Unwatch) => void;
 
   constructor(client: RoutedClient, watch: RemoteWatch, onRefused: (unit: Unwatch) => void) {
-    this.address = knowsClients(watch.set!.writer!) ? client.address : undefined;
+    this.address = client.address;
     this.clientName = client.name;
     this.client = watch.number;
     this.slot = watch.slot;
@@ -223,8 +213,6 @@ export class Forwarding implements UnitListener {
   blocker(client: RoutedClient, slot: number, isForwarded: boolean): Lane | undefined {
     const { routing } = client;
     if (routing === undefined || routing.lanes.size === 0) return undefined;
-    const isMixed = routing.hasEarlierStates || !isStateOf(client, routing.state);
-    if (isMixed && !this.#takesChanges(slot)) return routing.lanes.values().next().value!;
     const lane = routing.lanes.get(slot);
     if (lane === undefined) return undefined;
     const isOpen = lane.turn === this.#turn;
@@ -347,7 +335,6 @@ export class Forwarding implements UnitListener {
     const last = routing.state;
     const unitUser = last?.user === user ? last.unitUser : this.#unitUserOf(client, user);
     routing.state = { protocol: reply.protocol, database, name, isNoTouch, user, unitUser };
-    routing.hasEarlierStates = routing.lanes.size > 0;
   }
 
   #unitUserOf(
@@ -366,11 +353,6 @@ export class Forwarding implements UnitListener {
     if (present === user) return;
     state.user = present ?? user;
     state.unitUser = this.#unitUserOf(clientOf(lane), state.user, present?.isUnrestricted !== true);
-  }
-
-  #takesChanges(slot: number): boolean {
-    const node = this.#parts.topology.value.ownerOf(slot)?.writer;
-    return node !== undefined && this.#parts.forwarder.takesChanges?.(node) === true;
   }
 
   #add(unit: LaneUnit, set: TopologySet | undefined): void {
@@ -397,7 +379,7 @@ export class Forwarding implements UnitListener {
     unit.number = 0;
     noteWrite(unit);
     const node = set?.writer;
-    unit.address = node !== undefined && knowsClients(node) ? unit.lane.client.address : undefined;
+    unit.address = unit.lane.client.address;
     if (node !== undefined) this.#address(node, unit);
     else this.#refuseSoon(unit);
     unit.sentMs = this.#turnMs;
@@ -610,7 +592,6 @@ export class Forwarding implements UnitListener {
       this.#waitingCount--;
       routing.requests.clear(!this.#parts.account.isTight);
       routing.deferral = undefined;
-      routing.hasEarlierStates = false;
     }
     lane.end();
     this.#freeLanes.give(lane);
@@ -630,26 +611,20 @@ export class Forwarding implements UnitListener {
   }
 
   /**
-   * Sends units that have not run to the present owners of their slots, and returns them. For an older owner, the units from a change
-   * of state on stay in their lane until the others are answered. REQUIRES: no unit of their lanes is in flight.
+   * Sends units that have not run to the present owners of their slots, and returns them. REQUIRES: no unit of their lanes is in flight.
    */
   #putAgain(units: readonly LaneUnit[]): LaneUnit[] {
-    const begun = new Map<Lane, { state: ConnectionState; brought: Set<string> }>();
+    const begun = new Map<Lane, Set<string>>();
     const sent: LaneUnit[] = [];
     for (const unit of units) {
-      const { lane, state } = unit;
+      const { lane } = unit;
       if (!begun.has(lane)) {
-        begun.set(lane, { state, brought: new Set() });
+        begun.set(lane, new Set());
         lane.hasFailed = false;
         lane.owner = this.#parts.topology.value.ownerOf(lane.slot);
       }
-      const first = begun.get(lane)!;
-      if (state !== first.state && !this.#takesChanges(lane.slot)) {
-        lane.addReturned(unit);
-        continue;
-      }
       this.#renewUser(unit);
-      unit.renewPlan(first.brought);
+      unit.renewPlan(begun.get(lane)!);
       this.#put(unit, lane.owner);
       sent.push(unit);
     }

@@ -8,8 +8,8 @@
  *       18     1  kind      0 command, 1 transaction, 2 watch, 3 unwatch; 4 poll, 5 unwait (wait-messages.ts); 6 run;
  *                            7 floor, 8 outcomes (once/outcome-messages.ts)
  *       19     1  flags     1: under WATCH (a transaction), 2: answers in RESP3, 4: of a plain cluster, 8: has a user,
- *                            16: the client uses TLS, 32: names its client, 64: CLIENT NO-TOUCH (both since 0.5.0),
- *                            128: is numbered (since 0.13.0, as are the kinds 7 and 8)
+ *                            16: the client uses TLS, 32: names its client, 64: CLIENT NO-TOUCH,
+ *                            128: is numbered
  *       20     4  requests  their number, at least one
  *       24        with flag 128: sender (6), number (6), how many numbers from that on reach the lane's last write (4)
  *        …        with flag 8: the version of the users (8), the lengths of name and address (4 each), name, address

@@ -4,8 +4,8 @@
  *     unit, and its `client`      reply
  *     command   the ticket        the command's own, or  +WAITS <link> <timeout in ms> [<argument index>=<text> …]
  *     poll      0                 +READY <link> [<ticket> …]
- *     unwait    the ticket        +READY <link>. A WAIT with that ticket is answered now (copy-wait.ts); versions before 0.5 let it run on
- *     unwait    a client's id     the same; that client has gone (peer-link.ts). Version 0.2 ignores it
+ *     unwait    the ticket        +READY <link>. A WAIT with that ticket is answered now (copy-wait.ts)
+ *     unwait    a client's id     the same; that client has gone (peer-link.ts)
  *
  * A ticket names one wait. `link` names the owner's list of the sender's waits: another name means that the list was lost.
  * No command that can wait answers with a simple string. A node sends poll only to a node that has answered WAITS.

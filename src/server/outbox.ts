@@ -40,8 +40,7 @@ const JOINED_BYTES_MAX = 16 * 1024;
 /** Memory for such replies that an idle connection keeps. */
 const ARRIVED_BYTES_KEPT = 4 * 1024;
 /**
- * Most replies of other nodes that one session may wait for, and most bytes of them, estimated from the last replies. The estimate
- * is the only bound with an owner of version 0.2, which defers nothing (routing/backpressure/deferral.ts).
+ * Most replies of other nodes that one session may wait for, and most bytes of them, estimated from the last replies.
  */
 const HOLES_MAX = 1024;
 const HOLE_BYTES_MAX = 8 << 20;

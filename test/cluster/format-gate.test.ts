@@ -1,4 +1,4 @@
-/** The gate among nodes of four releases, of which the last two and their formats are made up. */
+/** The gate among nodes of four releases, of which the last three and their formats are made up. */
 import { expect, test } from "bun:test";
 import { FORMATS } from "../../src/base/record/formats.ts";
 import { CurrentTopology } from "../../src/cluster/current-topology.ts";
@@ -7,9 +7,10 @@ import type { Message } from "../../src/cluster/replication/message.ts";
 import { Topology, type TopologyNode, type TopologySet } from "../../src/cluster/topology.ts";
 import { TraceLogger } from "../sim/cluster/trace-logger.ts";
 
-const VERSIONS = ["0.1.0", "0.2.0", "30.0.0", "40.0.0"];
+const VERSIONS = ["0.1.0", "20.0.0", "30.0.0", "40.0.0"];
 const TABLE = [
-  ...FORMATS.slice(0, 2),
+  FORMATS[0]!,
+  { format: 2, since: "20.0.0", brings: "twos" },
   { format: 3, since: "30.0.0", brings: "threes" },
   { format: 4, since: "40.0.0", brings: "fours" },
 ];
@@ -29,12 +30,14 @@ function gateOf(nodeId: string, logFormat: number, sets: TopologySet[]) {
   const lines: string[] = [];
   const topology = new CurrentTopology(new Topology(1, sets));
   const logger = new TraceLogger((line) => lines.push(line));
-  const cluster = { hasUsers: false };
   const gate = new FormatGate({
-    ...{ nodeId, topology, logger, logFormat: () => logFormat, formats: TABLE },
-    hasUsers: () => cluster.hasUsers,
+    nodeId,
+    topology,
+    logger,
+    logFormat: () => logFormat,
+    formats: TABLE,
   });
-  return { gate, topology, cluster, lines };
+  return { gate, topology, lines };
 }
 
 test("a format is refused for an older node of any set, even a failed one, and for a spare that is present", () => {
@@ -43,7 +46,7 @@ test("a format is refused for an older node of any set, even a failed one, and f
     return refusalOfFormat(new Topology(1, sets, undefined, [spare]), format, TABLE)?.reply;
   };
   expect(refusal(3, nodeOf(3), nodeOf(2))).toBe(
-    "ERR a node of the cluster runs dkv 0.2.0, which has no threes: upgrade it first (node n2 at h:2)",
+    "ERR a node of the cluster runs dkv 20.0.0, which has no threes: upgrade it first (node n2 at h:2)",
   );
   expect(refusal(2, nodeOf(3), nodeOf(2))).toBeUndefined();
   expect(refusal(3, nodeOf(3), nodeOf(2, "fail"))).toBeUndefined();
@@ -61,7 +64,7 @@ test("FINALIZE is refused while a node of any set is older, or is down", () => {
   const refusal = (other: TopologyNode) =>
     whyNotFinalize(new Topology(1, [setOf("a", [nodeOf(4)]), setOf("b", [other])]));
   expect(refusal(nodeOf(3))).toBeUndefined();
-  expect(refusal(nodeOf(2))).toBe("ERR node n2 at h:2 runs dkv 0.2.0: upgrade it first");
+  expect(refusal(nodeOf(1))).toBe("ERR node n1 at h:1 runs dkv 0.1.0: upgrade it first");
   expect(refusal(nodeOf(3, "fail"))).toStartWith("ERR node n3 at h:3 is down: start it");
 });
 
@@ -104,31 +107,13 @@ test("an older node gets no appends, hears that frames cannot be fetched, and ge
   expect(sent).toEqual([[append, 8]]);
 });
 
-test("a node without the plain mode gets no log of a plain cluster", () => {
-  const { gate, topology, lines } = gateOf("n3", 1, [
-    setOf("a", [nodeOf(3), nodeOf(2), nodeOf(4)]),
-  ]);
-  expect(gate.maySendTo("n2")).toBe(true);
-  topology.setMode("plain");
-  expect([gate.maySendTo("n2"), gate.maySendTo("n4")]).toEqual([false, true]);
-  expect(lines).toEqual([expect.stringContaining("runs dkv 0.2.0, which has no plain mode")]);
-});
-
 test("a move is judged by the source's log at its nodes, and by its writer's version elsewhere", () => {
   const sets = [setOf("a", [nodeOf(3)]), setOf("b", [nodeOf(4), nodeOf(2)])];
-  const problem = "node n2 at h:2 runs dkv 0.2.0, which cannot read format 3: upgrade it first";
+  const problem = "node n2 at h:2 runs dkv 20.0.0, which cannot read format 3: upgrade it first";
   expect(gateOf("n3", 2, sets).gate.whyNoMove("a", "b")).toBeUndefined();
   expect(gateOf("n3", 3, sets).gate.whyNoMove("a", "b")).toBe(problem);
   expect(gateOf("n4", 1, sets).gate.whyNoMove("a", "b")).toBe(problem);
   expect([2, 3].map((format) => gateOf("n3", format, sets).gate.maySendToSet("b"))).toEqual([
     ...[true, false],
   ]);
-});
-
-test("a node without users gets no log of a cluster that has some", () => {
-  const { gate, cluster, lines } = gateOf("n3", 1, [setOf("a", [nodeOf(3), nodeOf(2), nodeOf(4)])]);
-  expect(gate.maySendTo("n2")).toBe(true);
-  cluster.hasUsers = true;
-  expect([gate.maySendTo("n2"), gate.maySendTo("n4")]).toEqual([false, true]);
-  expect(lines).toEqual([expect.stringContaining("runs dkv 0.2.0, which has no users")]);
 });

@@ -212,25 +212,6 @@ describe("FigureSurvey", () => {
     await refresh();
     expect(asked.slice(4)).toEqual(["1 summary"]);
   });
-
-  test("a node without INFO summary is asked for sections, until it has restarted", async () => {
-    let runId = "r";
-    const older = (section: string) =>
-      section === "summary" ? "" : `run_id:${runId}\r\ninstantaneous_ops_per_sec:7`;
-    const { clock, survey, asked, refresh } = surveyed((id, section) =>
-      id === "2" ? older(section) : "run_id:r",
-    );
-    for (runId of ["r", "r", "s", "s"]) {
-      clock.advance(everyMsFor(2));
-      await refresh();
-    }
-    const sections = asked.filter((it) => it.startsWith("2")).map((it) => it.slice(2));
-    expect(sections).toEqual(["summary", "server", "server", "server", "summary", "server"]);
-    expect(survey.readingOf("2")!.figures).toMatchObject({
-      commandsPerSecond: 7,
-      commandMicros: undefined,
-    });
-  });
 });
 
 test("a move that a writer has reported ends with the topology that has its slots moved", () => {

@@ -18,7 +18,7 @@ async function checkAt({ trial, info = () => "" }: Script, ...flags: string[]) {
       isAfterTrial = true;
       return trial;
     }
-    const text = `dkv_version:0.12.0\r\nrun_id:first\r\n${info(isAfterTrial)}`;
+    const text = `dkv_version:0.14.0\r\nrun_id:first\r\n${info(isAfterTrial)}`;
     return `$${text.length}\r\n${text}\r\n`;
   };
   const listener = Bun.listen({
@@ -49,10 +49,10 @@ test("the trials of an earlier process do not count", async () => {
   expect(await checkAt({ trial: DONE, info })).toMatchObject(saying(1, "has started"));
 });
 
-test("only an old server may lack TRIAL, and the check says what it has left out", async () => {
+test("a server that lacks TRIAL fails the check, and one that is too old is told to upgrade", async () => {
   expect(await checkAt({ trial: UNKNOWN })).toMatchObject(saying(1, "refuses TRIAL"));
   const old = await checkAt({ trial: UNKNOWN, info: () => "dkv_version:0.11.0" });
-  expect(old).toMatchObject(saying(0, "Too old to try their links, ZooKeeper's servers"));
+  expect(old).toMatchObject(saying(1, "runs dkv 0.11.0, and this version works only with 0.14.0"));
 });
 
 test("a name that is no machine ends the wait at once", async () => {

@@ -184,28 +184,22 @@ test("--skip modules passes the series that a cluster with an older node refuses
   }
 });
 
-test("NaN and the rules that count it are obstacles for a target of dkv 0.9.0", async () => {
+test("a target that is too old is refused before the first write", async () => {
   const { infoFields } = replyValues;
-  spyOn(replyValues, "infoFields").mockImplementation((text) =>
+  using _ = spyOn(replyValues, "infoFields").mockImplementation((text) =>
     // Only the target is asked for its limits.
     infoFields(
       text.includes("value_bytes_max")
-        ? text.replace(/dkv_version:.*/g, "dkv_version:0.9.0")
+        ? text.replace(/dkv_version:.*/g, "dkv_version:0.13.0")
         : text,
     ),
   );
-  const named = async (...from: string[]) => {
-    const text = await runImport(target, ...from, "--dry-run");
-    return [...text.matchAll(/key "(\w+)".*older than dkv 0.10.0/g)].map(([, key]) => key).sort();
-  };
-  const lines =
-    "TS.ADD gap 1 nan; TS.CREATE k; TS.CREATE d; TS.CREATERULE k d AGGREGATION countAll 5";
-  expect(await named(EXPORTED)).toEqual(["large"]);
-  expect(await named(writeAof(`${lines}; TS.MADD k 1 1 d 1 -nan`))).toEqual(["d", "gap", "k"]);
-  await ask(source, lines);
-  const scanned = await named(...scan());
-  await ask(source, "DEL gap k d");
-  expect(scanned).toEqual(["gap", "k", "large"]);
+  const before = await ask(target, "DBSIZE");
+  for (const from of [[EXPORTED], scan(), [writeAof("SET refused 1")]])
+    expect(await runImport(target, ...from, "--replace")).toMatch(
+      /^2 .*the target runs dkv 0.13.0, and this version works only with 0.14.0 or later/s,
+    );
+  expect(await ask(target, "DBSIZE")).toEqual(before);
 });
 
 test("--skip modules passes the series that the user of a scan may not read", async () => {

@@ -6,7 +6,6 @@ import { FrequentUses } from "../../src/store/records/key-uses.ts";
 import { SimRandom } from "../sim/random.ts";
 import { until } from "../support/dkv-cluster.ts";
 import { encodeRequest, type RawConnection } from "../support/raw-connection.ts";
-import type { MemoryLinks } from "../support/static-cluster.ts";
 import { partsOf } from "../support/store-parts.ts";
 import { ask, bulk, KINDS, type Kind, RoutingFixture, testTogether } from "./routing-fixture.ts";
 
@@ -157,33 +156,5 @@ describe("at the owner", () => {
     const [frequency, log] = await ask(writer, "OBJECT FREQ n", "SLOWLOG GET 3");
     expect(frequency).toBe(":6\r\n");
     expect(log!.split(bulk("second"))).toHaveLength(2);
-  });
-});
-
-describe("an older owner", () => {
-  useCluster("memory");
-  const requests = ["INCR n", "INCR n", "SELECT 1", "INCR n", "HELLO 3", "INCR n"];
-  const counts = (replies: string[]) => replies.filter((each) => each.startsWith(":")).join("");
-  const setOlder = (index: number) => {
-    (fixture.cluster.links as MemoryLinks).olderId = member(index).id;
-  };
-
-  test("gets one state at a time", async () => {
-    setOlder(0);
-    expect(counts(await ask(client, ...requests))).toBe(":1\r\n:2\r\n:1\r\n:2\r\n");
-    expect(unitsByFrame()).toEqual([2, 1, 1]);
-  });
-
-  test("gets one state at a time of what a newer one has refused", async () => {
-    const { links } = fixture.cluster;
-    setOlder(2);
-    links.modes.set(member(0).id, "refuse");
-    const replies = ask(client, ...requests);
-    await until("the units are sent", async () => links.frames.length > 0);
-    expect(links.frames[0]!.units).toBe(4);
-    fixture.cluster.elect(0, 2);
-    expect(counts(await replies)).toBe(":1\r\n:2\r\n:1\r\n:2\r\n");
-    const toOlder = links.frames.filter(({ to }) => to === member(2).id);
-    expect(toOlder.map(({ units }) => units)).toEqual([2, 1, 1]);
   });
 });

@@ -49,14 +49,4 @@ describe.each(["sharded", "plain"] as const)("in a %s cluster", (mode) => {
     while (!line.includes('"GET"')) line = `${await nextValue(monitor)}`;
     expect(line).toContain(`[0 ${address}]`);
   });
-
-  test("an older owner is not sent the client", async () => {
-    const { cluster } = fixture;
-    cluster.oldNodes.add(owner().id);
-    cluster.tellAll();
-    await ask(await connect(), "CLIENT SETNAME billing", script());
-    cluster.oldNodes.clear();
-    cluster.tellAll();
-    expect(logged()).toEqual(["peer:0 "]);
-  });
 });

@@ -21,7 +21,6 @@ beforeAll(async () => {
 afterAll(() => fixture.cluster.stop());
 beforeEach(() => {
   fixture.renew();
-  fixture.cluster.oldNodes.clear();
   fixture.cluster.elect(0, 0);
   for (const { config, server } of fixture.cluster.members) {
     config.set([["slowlog-log-slower-than", "0"]]);
@@ -86,20 +85,15 @@ test.each([
   expect([await nextValue(client), await nextValue(client)]).toEqual([reply, "PONG"]);
 });
 
-test.each(["today's", "an older"])(
-  "nothing runs after a wait that its client has left, with %s writer",
-  async (kind) => {
-    const { cluster } = fixture;
-    if (kind === "an older") cluster.oldNodes.add(node(0).id);
-    cluster.tellAll();
-    cluster.clock.speed = 0.1;
-    node(0).replication.durable.set(node(2).id, 0);
-    const { client, id } = await waiting("SET k 1", "WAIT 2 0", "INCR after");
-    client.close();
-    await until("the close", async () => node(1).server.context.clients.get(+id) === undefined);
-    await untilWaiting(kind === "an older" ? 1 : 0);
-    node(0).replication.acknowledge(node(2).id, Number.POSITIVE_INFINITY);
-    await untilWaiting(0);
-    expect(await askValue(await fixture.connect(0, 1), "GET", "after")).toBeNull();
-  },
-);
+test("nothing runs after a wait that its client has left", async () => {
+  const { cluster } = fixture;
+  cluster.clock.speed = 0.1;
+  node(0).replication.durable.set(node(2).id, 0);
+  const { client, id } = await waiting("SET k 1", "WAIT 2 0", "INCR after");
+  client.close();
+  await until("the close", async () => node(1).server.context.clients.get(+id) === undefined);
+  await untilWaiting(0);
+  node(0).replication.acknowledge(node(2).id, Number.POSITIVE_INFINITY);
+  await untilWaiting(0);
+  expect(await askValue(await fixture.connect(0, 1), "GET", "after")).toBeNull();
+});

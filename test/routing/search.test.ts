@@ -48,46 +48,6 @@ test("the types of JSON values and the last failure come from other sets", async
   expect(info).toContain(keys[3]!);
 });
 
-test("a set sends the fields of hashes to a node of 0.7.0, which knows no encoded ones", async () => {
-  const { keys } = fixture.cluster.writer(0).server.context.cluster!;
-  const askSets = keys.askSets.bind(keys);
-  const asked = spyOn(keys, "askSets").mockImplementation((asker, [name, question], count) =>
-    askSets(asker, [name!, `${question}`.replace(',"readsValues":true', "")], count),
-  );
-  await ask(client, "FT.SEARCH pair *");
-  const answers = await asked.mock.results.at(-1)!.value;
-  asked.mockRestore();
-  expect(`${answers}`).toContain('"fields":[["t","a"]]');
-});
-
-test("beside a node of 0.7.0, all sets give scores and JSON values as that node does", async () => {
-  const { cluster } = fixture;
-  const [first, second] = [cluster.keyOf(0, 0, "m:z"), cluster.keyOf(1, 0, "m:a")];
-  const [standard, unranked] = (
-    await ask(
-      client,
-      "FT.CREATE mixed ON JSON PREFIX 1 m: SCHEMA $.t TEXT $.k AS k TAG",
-      `JSON.SET ${first} $ {"t":"x","n":null}`,
-      `JSON.SET ${second} $ {"t":"x","n":null,"k":"b"}`,
-      "FT.SEARCH mixed x WITHSCORES",
-      "FT.SEARCH mixed * WITHSCORES",
-    )
-  ).slice(-2);
-  cluster.oldVersion = "0.7.0";
-  cluster.oldNodes.add(cluster.writer(1).id);
-  cluster.tellAll();
-  const replies = await ask(
-    client,
-    "FT.SEARCH mixed x WITHSCORES SCORER TFIDF",
-    "FT.SEARCH mixed ~@k:{b} WITHSCORES",
-    ...[2, 3].map((dialect) => `FT.AGGREGATE mixed * LOAD 1 $.n DIALECT ${dialect}`),
-  );
-  cluster.oldNodes.clear();
-  cluster.tellAll();
-  const asText = expect.stringMatching(/\nnull\r.*\nnull\r/s);
-  expect(replies).toEqual([standard!, unranked!, asText, asText]);
-});
-
 const HYBRID =
   "FT.HYBRID fused SEARCH x SCORER DISMAX VSIM @v AAAA COMBINE RRF 4 CONSTANT 0 WINDOW 2 LOAD 2 v __score";
 
@@ -104,15 +64,6 @@ test("FT.HYBRID ranks each side over all sets", async () => {
   expect(reply!.replace(/\r\n([$*]\d+\r\n)*/g, " ")).toContain(
     ":3 +results v BAAA __score 1.5 v AAAA __score 1 v CAAA __score 0.5 +warnings",
   );
-});
-
-test("a set of 0.9.0 refuses FT.HYBRID by its name", async () => {
-  const { keys } = fixture.cluster.writer(0).server.context.cluster!;
-  const askSets = keys.askSets.bind(keys);
-  using _ = spyOn(keys, "askSets").mockImplementation((asker, [name, question], count) =>
-    askSets(asker, [name!, `${question}`.replace('"hybrid"', '"unknown"')], count),
-  );
-  expect(await ask(client, HYBRID)).toEqual(["-Unknown argument `FT.HYBRID`\r\n"]);
 });
 
 test("FT.TAGVALS has the tags of all sets, each once", async () => {

@@ -124,7 +124,6 @@ export class SocketLinks implements ClusterLinks {
         }
       },
       takesRuns: (node) => this.modes.get(node.id) !== "lose-reply" && forwarding.takesRuns(node),
-      takesChanges: (node) => forwarding.takesChanges(node),
       recall: (node, isRecalled) => forwarding.recall(node, isRecalled),
       meshPort: forwarding.meshPort,
       abandon: () => forwarding.abandon(),

@@ -186,8 +186,6 @@ export class MemoryLinks implements ClusterLinks {
   readonly #links = new Map<string, PeerLink>();
   readonly modes = new Map<string, LinkMode>();
   readonly frames: { readonly to: string; readonly units: number }[] = [];
-  /** A node that has not said that it takes changes of a connection's state. */
-  olderId: string | undefined = undefined;
 
   add(id: string, server: Server): void {
     this.#servers.set(id, server);
@@ -217,7 +215,6 @@ export class MemoryLinks implements ClusterLinks {
         const mode = this.modes.get(node.id) ?? "carry";
         setImmediate(() => this.#deliver(from, node, units, mode));
       },
-      takesChanges: (node) => node.id !== this.olderId,
       abandon: () => undefined,
     };
   }

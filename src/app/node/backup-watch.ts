@@ -186,7 +186,7 @@ export class BackupWatch implements BackupControl {
     if (set === undefined || !(await this.#ask()) || set !== this.#set?.id) return undefined;
     const told = this.#told;
     const line = told.get("backup_line");
-    // Versions up to 0.11.0 name no line. A line without a base may have no object yet.
+    // A line without a base may have no object yet.
     if (!line || told.get("backup_lacks_base") !== "0") return undefined;
     return {
       repositoryId: told.get("backup_repository") ?? "",

@@ -7,7 +7,7 @@
  *
  * A cluster has this text in the document /backup. Each node also has it in the file BACKUP, which is all that a standalone server has.
  * So a node needs the coordinator only once, and stores the document again after `dkv cluster recover`. A text that cannot be read
- * counts as none. Versions up to 0.11.0 ignore both.
+ * counts as none.
  */
 import { z } from "zod";
 import type { OwnRepository } from "../../backup/archiver/repository-opener.ts";

@@ -6,6 +6,7 @@
  */
 
 import { sleep } from "../../base/clock.ts";
+import { isTooOld, tooOldText } from "../../base/oldest-peer.ts";
 import type { Coordinator } from "../../cluster/coordination/coordinator.ts";
 import {
   DocumentError,
@@ -37,7 +38,7 @@ const RETRY_MS = 250;
 /** A node that is loading, or cannot ask its ensemble just now, is asked so often. */
 const TRIES = 40;
 const BUSY = /^(TRYAGAIN|LOADING)/;
-const TOO_OLD = /^ERR (unknown subcommand|This instance has cluster support disabled)/;
+const NO_NODE = /^ERR (unknown subcommand|This instance has cluster support disabled)/;
 
 export interface FoundNode {
   readonly address: ServerAddress;
@@ -56,7 +57,7 @@ export interface NodeSurvey {
   readonly silent: readonly SilentNode[];
 }
 
-/** The server has no CLUSTER RECOVER. */
+/** The node answers, and is older than OLDEST_PEER. */
 export class OlderNodeError extends ToolError {}
 
 export class RecoveryLinks {
@@ -128,7 +129,8 @@ export class RecoveryLinks {
       const client = await this.#connections.clientOf(address);
       const reply = await client.request(["CLUSTER", "RECOVER", ...words], REPORT_MS);
       const error = errorOf(reply);
-      if (error === undefined) return parseReport(address, `${decodeReply(reply)}`);
+      if (error === undefined)
+        return requirePeer(address, parseReport(address, `${decodeReply(reply)}`));
       if (!BUSY.test(error) || tried === TRIES) throw refusalOf(address, error);
       await sleep(this.#options.clock, RETRY_MS);
     }
@@ -139,11 +141,20 @@ function isOfOther({ clusterId }: NodeReport, [first]: readonly FoundNode[]): bo
   return first !== undefined && first.report.clusterId !== clusterId;
 }
 
+function requirePeer(address: ServerAddress, report: NodeReport): NodeReport {
+  const { version } = report.node;
+  if (!isTooOld(version)) return report;
+  throw new OlderNodeError(`${formatAddress(address)} runs ${tooOldText(version)}`, {
+    hint: "Stop all nodes, and start them with this version on the same directories.",
+    exitCode: EXIT_FAILED,
+  });
+}
+
 function refusalOf(address: ServerAddress, error: string): ToolError {
   const name = formatAddress(address);
-  if (TOO_OLD.test(error))
-    return new OlderNodeError(`${name} is no node of a cluster, or runs a dkv older than 0.4.0`, {
-      hint: `Restart an older node with this version: its directory stays as it is. ${CLUSTER_HINT}`,
+  if (NO_NODE.test(error))
+    return new ToolError(`${name} is no node of a cluster`, {
+      hint: CLUSTER_HINT,
       exitCode: EXIT_FAILED,
     });
   const isDenied = /^(NOAUTH|NOPERM)/.test(error);

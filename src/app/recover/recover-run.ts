@@ -216,14 +216,13 @@ class RecoveryRun {
       });
     if (isLate)
       throw new ToolError("no node waits for its cluster at this path in ZooKeeper", {
-        hint: "Start the nodes with dkv 0.4.0 or later and this directive zookeeper, or name one with --host and --port.",
+        hint: "Start the nodes with this directive zookeeper, or name one with --host and --port.",
       });
   }
 
   async #write(coordinator: ZookeeperCoordinator): Promise<Outcome> {
     const survey = this.#survey;
     const wish = this.#wish();
-    // An older node would take the new documents for later versions of its own.
     const older = survey.silent.find(
       ({ id, error }) => error instanceof OlderNodeError && !wish.without.includes(id ?? ""),
     );

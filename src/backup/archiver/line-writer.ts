@@ -7,7 +7,7 @@
  * before the clock of a committed frame, and the log's clock never goes back. So the rule outlasts a restart and a failover to a slow
  * clock, also while the repository is away. An idle log gets an empty frame for that, and such frames are sent once an hour.
  *
- * A log may lack that frame: after a takeover, in a copy of the directory, or because dkv 0.4 wrote none. The writer then raises its
+ * A log may lack that frame: after a takeover, in a copy of the directory, or because an earlier version wrote none. The writer then raises its
  * time to the archive's. If it has already written records before that time, it leaves the line.
  *
  * There is no lock. Committed frames are equal on all members, so the objects of a deposed writer only overlap. A listing that

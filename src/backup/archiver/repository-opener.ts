@@ -28,7 +28,7 @@ export interface OpenerOptions extends RepositoryOptions {
 /** Without both fields, any repository is the node's own, and one is begun where there is none. */
 export interface OwnRepository {
   readonly id?: string | undefined;
-  /** It has this history. Versions up to 0.11.0 have recorded no id. */
+  /** It has this history. An earlier version may have recorded no id. */
   readonly history?: string | undefined;
 }
 

@@ -5,7 +5,7 @@
  *     copy-<writer>              this writer has begun while another one was still at work (archiver/copy-watch.ts)
  *     settled-<writer>-<line>    BGSAVE ADOPT has chosen a copy. Its data begins with this line, and earlier `copy-` marks are void
  *
- * Only the names count. Versions up to 0.11.0 neither write nor read them.
+ * Only the names count.
  */
 import { LINE, prefixIn, type SetRef } from "./names.ts";
 import type { Repository } from "./repository.ts";

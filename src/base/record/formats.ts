@@ -86,39 +86,9 @@ export function formatOfVersion(version: string, formats = FORMATS): number {
   return (row ?? formats[0]!).format;
 }
 
-/** Returns true if `version` of dkv can be a node of a plain cluster. */
-export function knowsPlainMode(version: string): boolean {
-  return compareVersions(version, "0.3.0") >= 0;
-}
-
-/** Returns true if `version` of dkv can be a node of a cluster that has users. */
-export function knowsUsers(version: string): boolean {
-  return compareVersions(version, "0.3.0") >= 0;
-}
-
-/** Returns true if `version` of dkv takes the address and name of a forwarded command's client, and can end its WAIT early. */
-export function knowsForwardedClients(version: string): boolean {
-  return compareVersions(version, "0.5.0") >= 0;
-}
-
-/** Returns true if `version` of dkv understands what its writer says about the backup. */
-export function knowsBackups(version: string): boolean {
-  return compareVersions(version, "0.4.0") >= 0;
-}
-
-/** Returns true if `version` of dkv tells recovered documents from later versions of the lost ones. */
-export function knowsRecovery(version: string): boolean {
-  return compareVersions(version, "0.4.0") >= 0;
-}
-
 /** Returns true if `version` of dkv answers a replica's question for the read index. */
 export function knowsReadIndex(version: string): boolean {
   return compareVersions(version, "0.5.0") >= 0;
-}
-
-/** Returns true if `version` of dkv has the command TRIAL, and understands the trials of links. */
-export function knowsTrials(version: string): boolean {
-  return compareVersions(version, "0.12.0") >= 0;
 }
 
 /** Returns true if `version` of dkv serves gateways. */
@@ -139,17 +109,6 @@ export function knowsNodeRules(version: string): boolean {
 /** Returns true if `version` of dkv understands the numbers of forwarded commands, and the questions about their outcome. */
 export function knowsReceipts(version: string): boolean {
   return compareVersions(version, "0.13.0") >= 0;
-}
-
-const VALUES_SINCE_0140 = new Map([
-  ["redis-compatibility", /^8$/],
-  ["maxmemory-policy", /-lrm$/i],
-  ["notify-keyspace-events", /[ocaSTIV]/],
-]);
-
-/** Returns true if dkv 0.13 shares the directive, but refuses this value. */
-export function isValueSince0140(name: string, value: string): boolean {
-  return VALUES_SINCE_0140.get(name.toLowerCase())?.test(value) === true;
 }
 
 const RULE_SINCE_0140 =

@@ -2,13 +2,13 @@
  * The messages about checkpoints between the nodes of a set, for purpose `bulk`:
  *
  *     writer                              node
- *       ◄─ want ───────────────────────────         only from a node with corrupt tables; writers up to 0.9.0 log and drop it
+ *       ◄─ want ───────────────────────────         only from a node with corrupt tables
  *       ── offer (size, position) ─────────►        repeated until the node fetches
  *       ◄─ fetch (file, offset, length) ───         several at a time: these are the writer's credit
  *       ── chunk (bytes) ──────────────────►        at the writer's configured rate
  *       ◄─ end (installed, unneeded, failed) ─►     (gone)
  *
- * A fetch at the end of a table says that the node has all of it, perhaps from an earlier checkpoint. Writers before 0.8.0 ignore it.
+ * A fetch at the end of a table says that the node has all of it, perhaps from an earlier checkpoint.
  *
  * Any two members also exchange a question and its answer (range-exchange.ts). A node that does not know them logs and drops them.
  *
@@ -19,7 +19,7 @@
  *        8     4  magic          "dkvC"
  *       12     1  type           index in TYPES
  *       13     1  version        1
- *       14     1  lost keys      1 in an offer with hasLostKeys, else 0. Nodes up to 0.9.0 log and drop such an offer
+ *       14     1  lost keys      1 in an offer with hasLostKeys, else 0
  *       15     1  zero
  *       16     8  bytes checksum XXH64 of the second part, else 0
  *       24     …  the fields in the order below: numbers are varints, runs as in epoch-table.ts

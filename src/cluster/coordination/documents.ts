@@ -143,7 +143,7 @@ const nodeSchema = z.strictObject({
 
 /**
  * Older nodes refuse a node's document with another field or format, and would lose that node. So the TLS ports are stored
- * as build metadata of the version, which those nodes ignore: `0.3.0+tls.6380.17379`, with 0 for a port that is missing.
+ * as build metadata of the version, which those nodes ignore: `0.14.0+tls.6380.17379`, with 0 for a port that is missing.
  */
 const TLS_PORTS = /\+tls\.(\d+)\.(\d+)$/;
 

@@ -1,7 +1,7 @@
 /**
  * /given-up/<set id>: the epoch, in decimal digits, in which an operator has last given up writes of the set. A node whose log
- * ends in that epoch or before may drop committed frames that the set lacks (start/forked-log.ts). Versions up to 0.11.0
- * neither write nor read it, so after their takeover such a node keeps its data.
+ * ends in that epoch or before may drop committed frames that the set lacks (start/forked-log.ts). Without the
+ * document such a node keeps its data.
  */
 import type { Coordinator, Operation } from "./coordinator.ts";
 import { ensurePath } from "./ensure-path.ts";

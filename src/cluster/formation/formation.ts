@@ -16,9 +16,7 @@
  *     fresh read of the cluster's document ──► the reader catches up ──► decide ──► one multi, which writes that document, too
  *
  * Every step writes the cluster's document. So if the multi succeeds, no node has entered a set since the read, the decision
- * has seen all that had before, and no spare ends in two sets. A node older than 0.4.0 writes that document when it forms a set,
- * but not when it joins one. It joins only by itself, by a conditional write of the set's document. So a new set with such a
- * member writes the documents of all other sets again, unchanged, and one of the two writes fails.
+ * has seen all that had before, and no spare ends in two sets.
  *
  * The id of a set follows from the cluster's id and the number of sets formed before. The cluster's document counts them in
  * the same multi. So the id of a retired set is never used again, and sets are not formed a second time if their documents
@@ -32,7 +30,6 @@
 
 import type { Clock, Timer } from "../../base/clock.ts";
 import type { Logger } from "../../base/logger.ts";
-import { formatOfVersion } from "../../base/record/formats.ts";
 import type { Coordinator, Operation } from "../coordination/coordinator.ts";
 import type { FoundDocument } from "../coordination/document-folder.ts";
 import {
@@ -93,8 +90,6 @@ type Step =
       readonly sets: readonly ReplicaSetDocument[];
       /** The number of sets that exist already. */
       readonly setCount: number;
-      /** The sets that an older member of the new one might join meanwhile. */
-      readonly rewritten: readonly KnownSet[];
     };
 
 const FOREIGN_DATA =
@@ -114,8 +109,6 @@ const YIELD_MS = 10_000;
 const RESTORED_MS = 60_000;
 /** Each time that this passes without a new set, twice as many spares try to form it. */
 const TURN_MS = 1000;
-/** A node that reads less does not write the cluster's document when it joins a set. */
-const GUARDED_JOIN_FORMAT = formatOfVersion("0.4.0");
 
 export class Formation {
   readonly #options: FormationOptions;
@@ -247,11 +240,7 @@ export class Formation {
       return set && { kind: "join", set };
     }
     if (!this.#hasTurn(sets, present)) return undefined;
-    const hasOlderMember = present.some(
-      ({ nodeId, format }) => format < GUARDED_JOIN_FORMAT && setOf(formed, nodeId) !== undefined,
-    );
-    const rewritten = hasOlderMember ? known : [];
-    return { kind: "form", sets: formed, setCount: sets.length, rewritten };
+    return { kind: "form", sets: formed, setCount: sets.length };
   }
 
   /** Returns the set to join. "wait": a set seems to lack a node, but not for long enough. */
@@ -319,15 +308,13 @@ export class Formation {
     return set && [set];
   }
 
-  /** Returns true if the spares with lower ids have had their time to form the set. Older ones take no turns. */
+  /** Returns true if the spares with lower ids have had their time to form the set. */
   #hasTurn(sets: readonly ReplicaSetDocument[], present: readonly PresentNode[]): boolean {
     const { clock, node } = this.#options;
     const nowMs = clock.monotonicMs();
     if (this.#formable?.setCount !== sets.length)
       this.#formable = { setCount: sets.length, sinceMs: nowMs };
-    const lower = present.filter(
-      ({ nodeId, format }) => nodeId < node.nodeId && format >= GUARDED_JOIN_FORMAT,
-    );
+    const lower = present.filter(({ nodeId }) => nodeId < node.nodeId);
     const turn = Math.ceil(Math.log2(sparesOf(sets, lower).length + 1));
     return nowMs - this.#formable.sinceMs >= turn * TURN_MS;
   }
@@ -372,7 +359,7 @@ export class Formation {
 
   async #form(
     cluster: KnownCluster,
-    { sets, setCount, rewritten }: Extract<Step, { kind: "form" }>,
+    { sets, setCount }: Extract<Step, { kind: "form" }>,
   ): Promise<string | undefined> {
     const { coordinator, logger, node } = this.#options;
     const { document, version } = cluster;
@@ -386,16 +373,13 @@ export class Formation {
     if (isFirst && document.setsFormed > 0) return undefined;
     if (document.mode === "plain" && setCount + sets.length > 1) return undefined;
     const counted = { ...document, setsFormed: document.setsFormed + sets.length };
-    const isDone = await this.#commit({ document: counted, version }, [
-      ...sets.map((set) => ({
-        kind: "create" as const,
-        path: setPath(set.id),
-        lifetime: "durable" as const,
-        data: replicaSetDocument.encode(set),
-      })),
-      ...rewritten.map(writeOf),
-    ]);
-    if (!isDone) return undefined;
+    const creations = sets.map((set) => ({
+      kind: "create" as const,
+      path: setPath(set.id),
+      lifetime: "durable" as const,
+      data: replicaSetDocument.encode(set),
+    }));
+    if (!(await this.#commit({ document: counted, version }, creations))) return undefined;
     const nodes = sets.flatMap(({ members }) => members).length;
     if (isFirst) logger.info({ sets: sets.length, nodes }, "formed the cluster's replica sets");
     else logger.info({ set: sets[0]!.id, nodes }, "formed one more replica set");

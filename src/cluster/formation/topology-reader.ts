@@ -13,6 +13,7 @@
  */
 import type { Clock } from "../../base/clock.ts";
 import type { Logger } from "../../base/logger.ts";
+import { isTooOld } from "../../base/oldest-peer.ts";
 import type { NodePlace } from "../../base/placement/failure-domains.ts";
 import { formatOfVersion } from "../../base/record/formats.ts";
 import type { Coordinator } from "../coordination/coordinator.ts";
@@ -124,7 +125,10 @@ export class TopologyReader {
     return [...this.#sets.values()].sort((a, b) => (a.document.id < b.document.id ? -1 : 1));
   }
 
-  /** The nodes that are present. One without a document has no known address, so it does not count yet. REQUIRES: readPresences(true). */
+  /**
+   * The nodes that are present. One without a document has no known address, so it does not count yet. Nor does one that is too old.
+   * REQUIRES: readPresences(true).
+   */
   get presentNodes(): PresentNode[] {
     const nodes = new Map(
       this.#nodeFolder.documents.map(({ document }) => [document.id, document]),
@@ -133,7 +137,7 @@ export class TopologyReader {
     const priorities = prioritiesOf(this.#presenceFolder.names);
     return this.#presenceFolder.documents.flatMap(({ document: { nodeId, setId } }) => {
       const node = nodes.get(nodeId);
-      if (node === undefined) return [];
+      if (node === undefined || isTooOld(node.version)) return [];
       const { incarnation, version } = node;
       return {
         nodeId,

@@ -16,7 +16,6 @@
 import type { Clock, Timer } from "../../base/clock.ts";
 import type { Logger } from "../../base/logger.ts";
 import { comparePriorities } from "../../base/placement/replica-priority.ts";
-import { knowsTrials } from "../../base/record/formats.ts";
 import { CommitWait } from "../links/commit-wait.ts";
 import type { Fitness, LinkReport } from "../links/link-report.ts";
 import { LinkTrials, LOOK_MS, reportedResult } from "../links/link-trials.ts";
@@ -229,7 +228,6 @@ export class StepDownPolicy {
     return new Map(
       nodesOf(set)
         .filter(({ id }) => id !== identity.nodeId)
-        .filter(({ version }) => version === undefined || knowsTrials(version))
         .map(({ id }) => [id, { isMember: members.includes(id) }]),
     );
   }

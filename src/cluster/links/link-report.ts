@@ -1,5 +1,5 @@
 /**
- * The two messages of the trials of links (link-trials.ts). Nodes before 0.12.0 get neither.
+ * The two messages of the trials of links (link-trials.ts).
  *
  *     long message   the number of its trial as a double, little-endian; then LONG_BYTES of random bytes as a second part
  *     report         a LinkReport as JSON. It names only members and its receiver, so it fits one small packet

@@ -6,11 +6,10 @@
  *
  * A notice is two doubles, little-endian. It may be lost, repeated or late, which only keeps more log. It counts in its epoch
  * alone: after CLUSTER FAILOVER TAKEOVER an index may name another frame. A node that has had no notice keeps all of its log,
- * up to backup-log-max. Nodes before 0.4 get none, since they would warn of each.
+ * up to backup-log-max.
  */
 import type { Clock, Timer } from "../../base/clock.ts";
 import type { Logger } from "../../base/logger.ts";
-import { knowsBackups } from "../../base/record/formats.ts";
 import type { SlotRange } from "../../base/slots/slot-ranges.ts";
 import type { Store } from "../../store/store.ts";
 import type { CurrentTopology } from "../current-topology.ts";
@@ -113,9 +112,7 @@ export class ArchiveNotices {
     const notice = Buffer.alloc(NOTICE_BYTES);
     notice.writeDoubleLE(member.epoch, 0);
     notice.writeDoubleLE(archivedIndex, 8);
-    for (const { id, version } of nodesOf(set))
-      if (id !== nodeId && (version === undefined || knowsBackups(version)))
-        links.sendNotice(id, notice);
+    for (const { id } of nodesOf(set)) if (id !== nodeId) links.sendNotice(id, notice);
   }
 
   #warn(message: string): void {

@@ -11,7 +11,7 @@ import type { Link } from "../transport/transport.ts";
 import { BUSY_MS_MAX } from "../transport/transport-limits.ts";
 
 const INTERVAL_MS = 150;
-/** Before a pause. A replica older than 0.10.0 allows only one timeout from the last copy on. */
+/** Before a pause, so that a replica's timeout starts as late as possible. */
 const PAUSE_INTERVAL_MS = 30;
 /** A node that the core has left out of its heartbeats for so long is no peer any more. */
 const LEFT_OUT_MS = 3000;

@@ -23,7 +23,7 @@ import type { Store } from "../../store/store.ts";
 import { type BulkPort, type CheckpointPace, Checkpoints } from "../checkpoints/checkpoints.ts";
 import { mayDropOldCopy, mayLeaveForCopy } from "../checkpoints/old-copy.ts";
 import type { Coordinator } from "../coordination/coordinator.ts";
-import { hasUsers, type NodeDocument, type ReplicaSetDocument } from "../coordination/documents.ts";
+import type { NodeDocument, ReplicaSetDocument } from "../coordination/documents.ts";
 import { CurrentTopology } from "../current-topology.ts";
 import { FormatGate } from "../format-gate.ts";
 import { Formation } from "../formation/formation.ts";
@@ -177,7 +177,6 @@ export class ClusterNode {
   #formation: Formation;
   #founding: Founding | undefined = undefined;
   #isSeeking = true;
-  #hasUsers = false;
   /** The owners of all slots, as far as this node knows. Its version is 0 until all documents have been read. */
   readonly topology = new CurrentTopology(new Topology(0, []));
   #addresses: ReadonlyMap<string, PeerEndpoint> = new Map();
@@ -217,13 +216,7 @@ export class ClusterNode {
       random: options.random,
     });
     const logFormat = () => log.format;
-    this.#gate = new FormatGate({
-      nodeId,
-      topology: this.topology,
-      logger,
-      logFormat,
-      hasUsers: () => this.#hasUsers,
-    });
+    this.#gate = new FormatGate({ nodeId, topology: this.topology, logger, logFormat });
     this.#checkpoints = this.#newCheckpoints();
     this.#predecessors = new Predecessors({
       coordinator,
@@ -253,10 +246,7 @@ export class ClusterNode {
       logger,
       clusterId: joined.clusterId,
       configured,
-      onDocument: (known) => {
-        this.#hasUsers = hasUsers(known.document);
-        this.#databaseCount?.take(known);
-      },
+      onDocument: (known) => this.#databaseCount?.take(known),
     });
     this.#modeChange = new ModeChange({ ...parts, follower: this.#modeFollower });
     this.commands = new OperatorCommands({

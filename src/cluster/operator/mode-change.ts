@@ -1,7 +1,7 @@
 /**
  * Changes the mode in the cluster's document. No data moves: database 0 is stored by its slots in either mode.
  *
- *     to plain, at any node       one set, no move, no older node ──► write
+ *     to plain, at any node       one set, no move ──► write
  *     to sharded, at the writer   close the other databases ──► count their keys ──► wait for the commit ──► write
  *
  * A sharded cluster shows database 0 only, so the change to it must not leave a key in another one:
@@ -14,7 +14,6 @@
  */
 
 import { type Clock, sleep } from "../../base/clock.ts";
-import { knowsPlainMode } from "../../base/record/formats.ts";
 import { Refusal } from "../../base/reply-errors.ts";
 import type { Databases } from "../../store/keyspace/databases.ts";
 import type { Coordinator, Operation } from "../coordination/coordinator.ts";
@@ -26,19 +25,10 @@ import {
   type DocumentCodec,
   DocumentError,
   modeOf,
-  nodeDocument,
   replicaSetDocument,
   withMode,
 } from "../coordination/documents.ts";
-import {
-  CLUSTER_PATH,
-  idsOf,
-  MOVES_PATH,
-  nodePath,
-  PRESENCE_PATH,
-  SETS_PATH,
-  setPath,
-} from "../coordination/paths.ts";
+import { CLUSTER_PATH, idsOf, MOVES_PATH, setPath } from "../coordination/paths.ts";
 import type { CurrentTopology } from "../current-topology.ts";
 import { countSets, readCluster } from "../formation/retired-set.ts";
 import type { ModeFollower } from "../node/mode-follower.ts";
@@ -236,7 +226,6 @@ export class ModeChange {
     const set = await this.#read(path, replicaSetDocument);
     if (set?.document.epoch !== epoch || set.document.writer !== this.#options.nodeId)
       throw new Refusal(DEPOSED);
-    // Older nodes may join a sharded cluster, and could not read that document.
     if (set.document.targetQuorum !== undefined)
       throw new Refusal(
         "ERR the replica set is still growing to its write quorum: start its other nodes first",
@@ -254,25 +243,7 @@ export class ModeChange {
       );
     if ((await this.#list(MOVES_PATH)).length > 0)
       throw new Refusal("ERR slots are on the move: wait until CLUSTER MOVES shows none");
-    const nodeIds = new Set(await this.#list(PRESENCE_PATH));
-    for (const setId of await this.#list(SETS_PATH)) {
-      const set = await this.#read(setPath(setId), replicaSetDocument);
-      const { members = [], learners = [] } = set?.document ?? {};
-      for (const { nodeId } of [...members, ...learners]) nodeIds.add(nodeId);
-    }
-    const checks: Operation[] = [];
-    for (const nodeId of nodeIds) {
-      const path = nodePath(nodeId);
-      const node = await this.#read(path, nodeDocument);
-      if (node === undefined) continue;
-      const { host, port, version } = node.document;
-      if (!knowsPlainMode(version))
-        throw new Refusal(
-          `ERR node ${nodeId} at ${host}:${port} runs dkv ${version}, which has no plain mode: upgrade it first, or CLUSTER FORGET it if it is gone for good`,
-        );
-      checks.push({ kind: "check", path, version: node.version });
-    }
-    return checks;
+    return [];
   }
 
   async #list(folder: string): Promise<string[]> {

@@ -68,7 +68,7 @@ export interface NodeReport {
     readonly shape: SetShape;
     readonly databases?: number | undefined;
   };
-  /** Undefined if the node has not read the documents since it runs 0.4.0 or later, or its disk had no room for them. */
+  /** Undefined if the node has never kept the documents, or its disk had no room for them. */
   readonly kept?: KeptView | undefined;
   /**
    * Undefined without the file USERS. The rules and `usersVersion` are from that file, `version` and the holders from DOCUMENTS.

@@ -15,7 +15,7 @@
  * can have joined the set have to report, too. A node of which no reporter has heard is beyond proof; the plan says so.
  *
  * The reporters then have to include a seal quorum of each of these memberships, in the listed incarnations.
- * Without any kept document, as after 0.3.0, the set needs as many reporters as it has copies.
+ * Without any kept document, the set needs as many reporters as it has copies.
  */
 import type { SlotRange } from "../../base/slots/slot-ranges.ts";
 import type { ReplicaSetDocument } from "../coordination/documents.ts";

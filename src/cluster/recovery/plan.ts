@@ -17,7 +17,6 @@
  *
  * The new epoch is far above all that the reporters have heard of. So an absent node returns with older frames and promises only.
  */
-import { knowsRecovery } from "../../base/record/formats.ts";
 import { SLOT_COUNT } from "../../base/slots/slot.ts";
 import type { SlotRange } from "../../base/slots/slot-ranges.ts";
 import { addressOf } from "../../base/text/typed-words.ts";
@@ -36,13 +35,7 @@ import { RECOVERED } from "../replication/claim.ts";
 import { examineSet, type FoundSet } from "./found-set.ts";
 import { type KnownSets, knownSets } from "./known-sets.ts";
 import { decideOwners, type EndedMove } from "./slot-owners.ts";
-import {
-  knownNodes,
-  type RecoveryRefusal,
-  type RecoveryWish,
-  shortName,
-  Verdict,
-} from "./verdict.ts";
+import { knownNodes, type RecoveryRefusal, type RecoveryWish, Verdict } from "./verdict.ts";
 
 /** An absent node may have claimed an epoch every few seconds, unheard. */
 const EPOCH_STEP = 1_000_000;
@@ -99,7 +92,6 @@ export function planRecovery(
       "Start the nodes that have the data. If the cluster never had any, empty all directories and make a new one.",
     );
   const found = known.sets.map((set) => examineSet(set, verdict));
-  checkOlderNodes(reports, verdict);
   if (verdict.isRefused) return refused();
   const { slots, moves } = decideOwners(found, known.hasLostSet, verdict);
   if (verdict.isRefused) return refused();
@@ -141,19 +133,6 @@ function checkReporters(reports: readonly NodeReport[], verdict: Verdict): void 
         "Leave it out of --without, or stop it.",
       );
   }
-}
-
-/** An older node that still runs has cached versions of the lost documents. It could overwrite a new one that reaches such a version. */
-function checkOlderNodes(reports: readonly NodeReport[], verdict: Verdict): void {
-  const older = [...knownNodes(reports).values()]
-    .filter(({ id, version }) => !knowsRecovery(version) && !verdict.isGivenUp(id))
-    .map(({ id }) => id);
-  if (older.length === 0) return;
-  verdict.refuse(
-    `these nodes do not answer, and may still run a dkv older than 0.4.0, which could overwrite the new documents: ${verdict.nameOf(...older)}`,
-    `Restart them with this version. Or make sure that they do not run, and name them: --without ${older.map(shortName).join(",")}`,
-    older,
-  );
 }
 
 function documentOf(set: FoundSet, slots: SlotRange[], epoch: number): ReplicaSetDocument {

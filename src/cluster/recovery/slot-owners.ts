@@ -10,7 +10,7 @@
  *    destination gets the slots only if it is complete and a kept document shows the flip.
  * 3. Frozen or complete alone: the other side has ended the move. It has deleted its keys, and then this copy is the only one. Or it
  *    has kept the slots, and is found by 1, since a writer keeps its set's document before it ends a move. Without such documents,
- *    as after 0.3.0, a set that has since deleted the slots' last key looks like a bystander: that is a doubt.
+ *    a set that has since deleted the slots' last key looks like a bystander: that is a doubt.
  * 4. A slot that is left has no keys anywhere. Any set without a mark can own it.
  *
  * The slots of one move are decided together, since both sides end a move as a whole.

@@ -4,7 +4,7 @@
  *     id of a move = random (16 digits) + source (6) + destination (6) + MARK (12)
  *
  * - The id shows the two sets, so a writer passes over other sets' moves without reading them. An id without the mark is from
- *   a node older than 0.4.0, and may be of any set.
+ *   an early version, and may be of any set.
  * - A writer does not watch the folder, which changes with the end of each move. It lists the folder when its set's document
  *   changes: each move is created with a write of its source's document (move-requests.ts). A destination lists it when the
  *   source's first message arrives.

@@ -7,17 +7,17 @@
  *        4     4  index    of the request in that message, counted from 0
  *        8     4  length   of the bytes
  *       12     1  kind     of a reply: 0 replied, 1 not run, 2 unknown, 3 not run since its watches are gone, 4 deferred;
- *                          of a request: 1 if it may be deferred, else 0. Version 0.2 sends 0, and ignores a 1
+ *                          of a request: 1 if it may be deferred, else 0
  *       13     3  flags    of a request to a node that takes pieces (forward-pieces.ts); else zero
  *       16     …  bytes    what the layers above understand; of replies of kinds 1 to 4 none
  *
  * All integers are little-endian. A message of requests is whole: what is in it is begun together, in order.
  *
  * A run is one entry for several requests. The indexes after its own are left free, one for each. The owner answers either the run,
- * or each of its requests under that index. A node takes runs if the index of its greeting is GREETS_WITH_RUNS (since 0.7.0).
+ * or each of its requests under that index. A node takes runs if the index of its greeting is GREETS_WITH_RUNS.
  *
- * A node whose first greeting has the index GREETS_WITH_CHANGES runs each request with the database, protocol and user that it
- * carries, in order. An older one needs them alike among a client's requests. Older senders go by the last greeting.
+ * Each request runs with the database, protocol and user that it carries, in order. A sender of 0.14.0 relies on that only after a first
+ * greeting with the index GREETS_WITH_CHANGES.
  */
 import { assert } from "../../base/assert.ts";
 import { copyFewBytes, putWord, wordAt } from "../../base/bytes/bytes.ts";

@@ -8,7 +8,7 @@
  * reply ends a transfer at any point. WAITS says that a request waits for memory, and begins its timeout again.
  * ENOUGH answers that no client waits for it any more, so that this timeout is its last.
  *
- * An owner announces all this at the start of a link, by a reply to message 0. Older senders ignore it.
+ * An owner announces all this at the start of a link, by a reply to message 0.
  */
 import type { Clock } from "../../base/clock.ts";
 import type { MemoryAccount, MemoryHolder } from "../../base/memory/memory-account.ts";

@@ -26,7 +26,6 @@ import {
   EntryReader,
   FORWARD_BYTES_MAX,
   ForwardBatch,
-  GREETS_WITH_CHANGES,
   GREETS_WITH_RUNS,
   IS_CUT,
   IS_SCARCE,
@@ -112,7 +111,6 @@ interface Lane<T> {
   /** Undefined until the owner has said that it takes pieces. */
   pieces: PieceSender | undefined;
   takesRuns: boolean;
-  takesChanges: boolean;
 }
 
 const NUMBER_MAX = 2 ** 32 - 1;
@@ -182,10 +180,6 @@ export class TransportForwarder<T> {
     return this.#lanes.get(node)?.takesRuns === true;
   }
 
-  takesChanges(node: string): boolean {
-    return this.#lanes.get(node)?.takesChanges === true;
-  }
-
   /** The link that requests for a node go over now. */
   linkTo(node: string): Link | undefined {
     return this.#lanes.get(node)?.link;
@@ -235,7 +229,6 @@ export class TransportForwarder<T> {
       if (number === GREETING_MESSAGE && this.#options.pieces !== undefined) {
         lane.pieces ??= new PieceSender(lane.link, this.#options.clock);
         lane.takesRuns = reader.index === GREETS_WITH_RUNS;
-        lane.takesChanges ||= reader.index === GREETS_WITH_CHANGES;
       }
       const request = sent && this.#requestAt(lane, sent, reader.index);
       // Its time is over.
@@ -292,7 +285,6 @@ export class TransportForwarder<T> {
       ...{ link, batch, sent: new Map(), waiting: [], pending: 0, lastNumber: 0 },
       pieces: undefined,
       takesRuns: false,
-      takesChanges: false,
     });
   }
 

@@ -27,7 +27,7 @@ export const FRAME_ACCEPT = 6;
 export const FRAME_REFUSAL = 7;
 export const FRAME_TYPE_MAX = FRAME_REFUSAL;
 
-/** The channel of a ping whose sender is content to let the link rest. A node of 0.3 ignores it, and never sends it. */
+/** The channel of a ping whose sender is content to let the link rest. */
 export const PING_RESTS = 1;
 
 export const FRAME_MAGIC = 0x50766b64;

@@ -106,6 +106,8 @@ export class SocketTransport implements Transport, ConnectionHost, DialerHost {
   readonly #handshaking = new Set<PeerConnection>();
   readonly #incoming = new Map<string, PeerConnection>();
   #peers: ReadonlyMap<string, PeerTarget> = new Map();
+  /** The reason, by node id. */
+  #refused: ReadonlyMap<string, string> = new Map();
   #unflushed: PeerConnection[] = [];
   #plainListeners: PeerListener[] = [];
   readonly #tlsListeners: RenewedListener[] = [];
@@ -194,7 +196,7 @@ export class SocketTransport implements Transport, ConnectionHost, DialerHost {
     this.#peers = peers;
     const wanted = new Set<string>();
     for (const [peer, target] of peers) {
-      if (peer === this.#options.identity.nodeId) continue;
+      if (peer === this.#options.identity.nodeId || this.#refused.has(peer)) continue;
       const route = routeTo(target, this.#options.tls);
       if (typeof route === "string") {
         this.#log.warn(`route ${peer}`, { peer, remote: `${target.host}:${target.port}` }, route);
@@ -214,6 +216,15 @@ export class SocketTransport implements Transport, ConnectionHost, DialerHost {
     }
   }
 
+  /** Sets the nodes that get no link in either direction, each with the reason. Closes the links that they have. */
+  setRefused(refused: ReadonlyMap<string, string>): void {
+    if (refused.size + this.#refused.size === 0) return;
+    this.#refused = refused;
+    for (const connection of [...this.#incoming.values()])
+      if (refused.has(connection.peer)) connection.closeNow("not a peer any more");
+    this.setPeers(this.#peers);
+  }
+
   link(peer: string, purpose: Purpose): Link | undefined {
     return this.#dialers.get(keyOf(peer, purpose))?.link;
   }
@@ -221,7 +232,7 @@ export class SocketTransport implements Transport, ConnectionHost, DialerHost {
   /** Returns why the peer cannot be reached, with advice; undefined if no attempt has failed since its links were up. */
   problemWith(peer: string): string | undefined {
     const target = this.#peers.get(peer);
-    if (target === undefined) return undefined;
+    if (target === undefined || this.#refused.has(peer)) return this.#refused.get(peer);
     const route = routeTo(target, this.#options.tls);
     if (typeof route === "string") return `${target.host}:${target.port}: ${route}`;
     return PURPOSES.map((each) => this.#dialers.get(keyOf(peer, each))?.problem).find(Boolean);
@@ -263,6 +274,7 @@ export class SocketTransport implements Transport, ConnectionHost, DialerHost {
   }
 
   admit(connection: PeerConnection, peer: PeerIdentity): number | HandshakeRefusal {
+    if (this.#refused.has(peer.nodeId)) return "protocol version";
     const key = keyOf(peer.nodeId, peer.purpose);
     if (connection.isOutgoing) {
       this.#dialers.get(key)?.onUp();

@@ -139,8 +139,8 @@ export class ClusterUsers {
     const isForgotten = (nodeId: string) => nodeIds?.includes(nodeId) === false;
     const lacks = (nodeId: string) =>
       this.held.versionAt(nodeId) < document.version && !isForgotten(nodeId);
-    // A node that has come since the first write was prepared has no lease yet, and an older one never has.
-    const unleased = isFirst ? (nodeIds ?? []) : this.held.olderNodes.map(({ id }) => id);
+    // A node that has come since the first write was prepared has no lease yet.
+    const unleased = isFirst ? (nodeIds ?? []) : [];
     const holders: UserHolder[] = [
       ...document.holders.filter(({ nodeId }) => !unleased.includes(nodeId)),
       ...unleased.map((nodeId) => ({ nodeId, witnesses: [] })),

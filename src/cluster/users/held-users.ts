@@ -15,7 +15,6 @@
  */
 import type { Clock, Timer } from "../../base/clock.ts";
 import type { Logger } from "../../base/logger.ts";
-import { knowsUsers } from "../../base/record/formats.ts";
 import { CommandError } from "../../base/reply-errors.ts";
 import type { StoredLines } from "../../store/directory/users-file.ts";
 import { type Coordinator, DOCUMENT_BYTES_MAX } from "../coordination/coordinator.ts";
@@ -27,7 +26,6 @@ import {
 } from "../coordination/documents.ts";
 import { USERS_PATH } from "../coordination/paths.ts";
 import type { CurrentTopology } from "../current-topology.ts";
-import type { TopologyNode } from "../topology.ts";
 import { LentLeases } from "./lent-leases.ts";
 import { chooseWitnesses, LEASE_MS, leaseEndOf } from "./user-lease.ts";
 import type { UserMessage, UserPort } from "./user-links.ts";
@@ -188,13 +186,6 @@ export class HeldUsers {
     for (const nodeId of nodeIds) this.#ask(nodeId, this.#data);
   }
 
-  /** The nodes that know no users. One can be there only if it has started while the first user was made. */
-  get olderNodes(): TopologyNode[] {
-    const { topology, nodeId } = this.#options;
-    const others = topology.value.othersThan(nodeId);
-    return others.filter(({ version }) => version !== undefined && !knowsUsers(version));
-  }
-
   /** Puts a document into effect, unless this node has a newer one. Throws DocumentError or CommandError. `data` is borrowed. */
   take(data: Uint8Array): UsersDocument {
     const document = usersDocument.parse(USERS_PATH, data);
@@ -211,10 +202,8 @@ export class HeldUsers {
       this.#loans.onChange(before?.version ?? 0);
       this.offer([...this.#loans.linked]);
     }
-    if (before === undefined) {
+    if (before === undefined)
       this.#ticker ??= this.#options.clock.every(TICK_MS, () => this.#tick());
-      this.#shutOutOlder();
-    }
     this.#announce();
     return document;
   }
@@ -381,17 +370,12 @@ export class HeldUsers {
     const { nodes, spares } = this.#options.topology.value;
     const known = new Set([...nodes, ...spares].map(({ id }) => id));
     for (const nodeId of this.#versions.keys()) if (!known.has(nodeId)) this.#forget(nodeId);
-    this.#shutOutOlder();
     if (this.#newWitnesses() !== undefined) this.#readSoon();
   }
 
   #forget(nodeId: string): void {
     this.#versions.delete(nodeId);
     this.#askedMs.delete(nodeId);
-  }
-
-  #shutOutOlder(): void {
-    this.#options.port.shutOut(new Set(this.olderNodes.map(({ id }) => id)));
   }
 
   /** Returns the witnesses that this node has to write; undefined if its entry is right, or if it knows no nodes yet. */

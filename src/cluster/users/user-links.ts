@@ -35,23 +35,19 @@ export interface UserPort {
   start(receiver: UserReceiver, onLost?: (nodeId: string) => void): void;
   send(to: string, message: UserMessage): void;
   isLinked(nodeId: string): boolean;
-  /** Sets the nodes whose forwarded commands and published messages are not taken. */
-  shutOut(nodeIds: ReadonlySet<string>): void;
 }
 
 export class UserLinks implements UserPort {
   readonly #links = new Set<Link>();
   #receiver: UserReceiver | undefined = undefined;
   #onLost: ((nodeId: string) => void) | undefined = undefined;
-  #shutOut: ReadonlySet<string> = new Set();
 
   /** Returns handlers that take the messages about users, and pass everything else on to `others`. */
   around(others: LinkHandlers): LinkHandlers {
     return {
       onMessage: (message) => {
         const { link } = message;
-        if (this.#shutOut.size > 0 && this.#shutOut.has(link.peer)) link.close("it has no users");
-        else if (message.channel === CHANNEL_USERS) this.#receive(link, message.parts);
+        if (message.channel === CHANNEL_USERS) this.#receive(link, message.parts);
         else others.onMessage(message);
       },
       onUp: (link) => {
@@ -80,10 +76,6 @@ export class UserLinks implements UserPort {
 
   isLinked(nodeId: string): boolean {
     return this.#linkTo(nodeId) !== undefined;
-  }
-
-  shutOut(nodeIds: ReadonlySet<string>): void {
-    this.#shutOut = nodeIds;
   }
 
   /** Returns the newest link: an older one may lead to a process that has ended. */

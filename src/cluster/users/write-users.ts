@@ -1,11 +1,12 @@
 /**
  * Conditional writes of the users document.
  *
- * The first one also raises the format of the cluster's document, so no older node can start any more. It is refused while
- * one is registered. It lists every node as a holder without witnesses: until a node has seen the document, it has no lease that could end.
+ * The first one also raises the format of the cluster's document. It lists every node as a holder without witnesses:
+ * until a node has seen the document, it has no lease that could end.
  * Any write is refused while a registered node would not understand one of its new rules.
  */
-import { knowsUsers, ruleUnknownTo } from "../../base/record/formats.ts";
+import { OLDEST_PEER } from "../../base/oldest-peer.ts";
+import { ruleUnknownTo } from "../../base/record/formats.ts";
 import { CommandError } from "../../base/reply-errors.ts";
 import { refusalOfSize, type StoredLines } from "../../store/directory/users-file.ts";
 import type { Coordinator, Document, Operation } from "../coordination/coordinator.ts";
@@ -100,7 +101,7 @@ async function plan(
   if (refusal !== undefined) throw new CommandError(refusal);
   const earlier = new Map(before?.users);
   const texts = [...lines].flatMap(([name, text]) => (earlier.get(name) === text ? [] : [text]));
-  const isChecked = before === undefined || texts.some((text) => ruleUnknownTo("0.3.0", text));
+  const isChecked = before === undefined || texts.some((text) => ruleUnknownTo(OLDEST_PEER, text));
   const nodes = isChecked ? await checkNodes(coordinator, texts) : new Map<string, never>();
   const document = nextDocument(before, lines, [...nodes.keys()], change);
   const data = usersDocument.encode(document);
@@ -187,7 +188,7 @@ function nextDocument(
 }
 
 /**
- * Returns for each node the condition that its document stays the same. Throws CommandError if a node knows no users, or not all
+ * Returns for each node the condition that its document stays the same. Throws CommandError if a node does not know all
  * rules in `texts`.
  */
 async function checkNodes(
@@ -204,10 +205,9 @@ async function checkNodes(
     if (read.kind === "missing") continue;
     const { host, port, version } = nodeDocument.parse(path, read.data);
     const rule = texts.map((text) => ruleUnknownTo(version, text)).find(Boolean);
-    const lack = knowsUsers(version) ? rule && `does not know the rule '${rule}'` : "has no users";
-    if (lack !== undefined)
+    if (rule !== undefined)
       throw new CommandError(
-        `ERR node ${nodeId} at ${host}:${port} runs dkv ${version}, which ${lack}: upgrade it first, or CLUSTER FORGET it if it is gone for good`,
+        `ERR node ${nodeId} at ${host}:${port} runs dkv ${version}, which does not know the rule '${rule}': upgrade it first, or CLUSTER FORGET it if it is gone for good`,
       );
     checks.set(nodeId, { kind: "check", path, version: read.version });
   }

@@ -1,9 +1,6 @@
 /** CONFIG (https://redis.io/docs/latest/commands/?group=server). The directives and their rules are in src/config. */
 
 import { toBytes } from "../../base/bytes/byte-text.ts";
-import { isValueSince0140, REDIS8_FORMAT } from "../../base/record/formats.ts";
-import { CommandError } from "../../base/reply-errors.ts";
-import { nodesBelow } from "../../cluster/format-gate.ts";
 import {
   refuseOwnAdmission,
   rewriteConfiguration,
@@ -44,16 +41,6 @@ function get(context: CommandContext): void {
   }
 }
 
-/** An older node would keep its value, so the cluster's behaviour would depend on the primary. */
-function checkOlderNodes({ server }: CommandContext, name: string, value: string): void {
-  const topology = server.cluster?.topology;
-  if (topology?.isPlain !== true || !isValueSince0140(name, value)) return;
-  if (nodesBelow(topology.value, REDIS8_FORMAT).length > 0)
-    throw new CommandError(
-      `ERR CONFIG SET failed (possibly related to argument '${name}') - this value needs dkv 0.14.0 on all nodes: upgrade those that CLUSTER INFO names`,
-    );
-}
-
 function set(context: CommandContext): void {
   const { server, client, request, reply } = context;
   if (request.count % 2 !== 0) {
@@ -67,7 +54,6 @@ function set(context: CommandContext): void {
     const isText = toBytes(value) === request.latin1(at + 1);
     pairs.push([request.latin1(at), isText ? value : undefined]);
   }
-  for (const [name, value] of pairs) checkOlderNodes(context, name, value ?? "");
   const password = pairs.find(([name]) => name.toLowerCase() === "requirepass")?.[1];
   const error = server.config.set(pairs, (changed) => {
     if (server.cluster !== undefined) refuseOwnAdmission(changed);

@@ -31,7 +31,7 @@ export type SetQuestion =
 
 interface CatalogQuestion {
   readonly ask: "catalog";
-  /** Asks for an excerpt. An older node ignores it, and answers all entries. */
+  /** Asks for an excerpt. */
   readonly names: readonly string[] | undefined;
 }
 
@@ -42,13 +42,12 @@ export interface RowsQuestion {
   readonly created: number;
   readonly fieldCount: number;
   readonly words: readonly string[];
-  /** Missing if a node of 0.7.0 asks or answers. Its stages compute with the texts of a row, so these must not be arrays. It knows no encoded hashes either. */
+  /** Only a node of 0.14.0 reads this. Without it, that node would answer in an earlier form. */
   readonly readsValues?: true;
-  /** The field of FT.TAGVALS. A node of 0.7.0 ignores it, and answers the words. */
+  /** The field of FT.TAGVALS. */
   readonly tagField?: string;
-  /** The arguments of FT.HYBRID, and the number of one of its selections. A node of 0.9.0 ignores it, too. */
+  /** The arguments of FT.HYBRID, and the number of one of its selections. */
   readonly hybrid?: { readonly words: readonly string[]; readonly side: number };
-  /** A node of 0.11.0 ignores it, and sends none. */
   readonly tuning?: QueryTuning;
 }
 

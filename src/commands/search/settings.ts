@@ -23,7 +23,7 @@ export function tuningOf(config: Config): QueryTuning {
   };
 }
 
-/** Puts the defaults between a query and its own options, which override them. As words they also count at older nodes. */
+/** Puts the defaults between a query and its own options, which override them. */
 export function withDefaultOptions(words: readonly string[], config: Config): string[] {
   const scorer = config.get("search-default-scorer");
   const dialect = config.get("search-default-dialect");

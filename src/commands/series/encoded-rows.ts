@@ -3,7 +3,7 @@
  *
  *     [slots]\n   then for each row, in the order of the keys:   [key, labels, count, width, isPart]\n   its samples (SeriesRow.pieces)
  *
- * Parts of groups come last. dkv 0.9.0 sends and reads only the first three members.
+ * Parts of groups come last.
  *
  * The lines are JSON. Why not one JSON text: it would be made and parsed in one step, however long it is.
  */

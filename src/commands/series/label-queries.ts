@@ -2,12 +2,11 @@
  * TS.QUERYINDEX, TS.MGET, TS.MRANGE and TS.MREVRANGE, on one replica set or on all (shared/set-questions.ts):
  *
  *     TS._READ arguments… command        answers the rows of a set (encoded-rows.ts)
- *     TS._READ arguments… command parts  the same with parts of groups in place of samples; since dkv 0.10.0
+ *     TS._READ arguments… command parts  the same with parts of groups in place of samples
  *
  * The client's node checks the user's rights, and completes the groups.
  */
 
-import { NAN_FORMAT, SERIES_FORMAT } from "../../base/record/formats.ts";
 import { CommandError, Refusal } from "../../base/reply-errors.ts";
 import { hasSlot } from "../../base/slots/slot-ranges.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
@@ -24,7 +23,6 @@ import {
   askWithinMemory,
   askWriters,
   hasLostSlots,
-  hasWriterBefore,
   isAnsweredHere,
   requireNode,
   servedSlots,
@@ -34,9 +32,6 @@ import { LABEL_QUERIES, LabelPlan, type LabelQuery } from "./label-plans.ts";
 
 const PARTS = "parts";
 const SLOTS_MOVE = new Refusal("TRYAGAIN slots are moving");
-const NOT_UPGRADED = new CommandError(
-  "ERR TSDB: a node of the cluster is too old for time series: upgrade it first",
-);
 const NOT_NESTED = new CommandError(
   "ERR TSDB: a query by labels needs other nodes: send it outside of MULTI and scripts",
 );
@@ -73,9 +68,7 @@ function rowsHere(context: CommandContext, plan: LabelPlan): RowSource {
 }
 
 function rowsOfSets(context: CommandContext, query: LabelQuery, plan: LabelPlan): RowSource {
-  if (hasWriterBefore(context, SERIES_FORMAT)) throw NOT_UPGRADED;
-  const wantsParts = plan.isGrouped && !hasWriterBefore(context, NAN_FORMAT);
-  const ending = wantsParts ? [query, PARTS] : [query];
+  const ending = plan.isGrouped ? [query, PARTS] : [query];
   const words = ["TS._READ", ...argumentsOf(context.request), ...ending].map((word) =>
     Buffer.from(word, "latin1"),
   );

@@ -7,7 +7,6 @@
 
 import { sleep } from "../../base/clock.ts";
 import { SCARCE_BYTES_MAX } from "../../base/memory/memory-account.ts";
-import { formatOfVersion } from "../../base/record/formats.ts";
 import { CommandError, OUT_OF_MEMORY, Refusal, WritersRead } from "../../base/reply-errors.ts";
 import { SLOT_COUNT } from "../../base/slots/slot.ts";
 import { hasNone, hasSlot, rangesWhere, type SlotRange } from "../../base/slots/slot-ranges.ts";
@@ -75,13 +74,6 @@ export async function askWriters(
       const isPassing = error instanceof Refusal && OF_FORMER_WRITER.includes(error.reply);
       if (!isPassing || !(await mayAskAgain(context, endMs))) throw error;
     }
-}
-
-/** Returns true during an upgrade from a version without `format`. */
-export function hasWriterBefore({ server }: CommandContext, format: number): boolean {
-  return server.cluster!.topology.value.sets.some(
-    ({ writer }) => writer?.version !== undefined && formatOfVersion(writer.version) < format,
-  );
 }
 
 function coverAllSlotsOnce(answers: readonly SlotAnswer[]): boolean {

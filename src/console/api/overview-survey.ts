@@ -25,8 +25,6 @@ const EARLY_MS = 200;
 const OF_USER = /^(NOPERM|NOAUTH)/;
 
 const SUMMARY = ["INFO", "summary"];
-/** For nodes without INFO summary. */
-const SECTIONS = "INFO server clients memory persistence stats replication keyspace dkv".split(" ");
 
 export type AskNode = (nodeId: string, words: readonly string[]) => Promise<ConsoleReply>;
 
@@ -42,8 +40,6 @@ class Surveyed {
   hasOpenQuestion = false;
   reading: NodeReading | undefined = undefined;
   problem: string | undefined = undefined;
-  /** The run of the node that has no INFO summary. */
-  olderRunId: string | undefined = undefined;
 }
 
 /** Returns the time between two rounds. */
@@ -130,11 +126,7 @@ export class FigureSurvey {
 
   async #ask(id: string, node: Surveyed, ask: AskNode): Promise<void> {
     node.hasOpenQuestion = true;
-    const attempt = (words: readonly string[]) =>
-      ask(id, words).catch((error: Error) => ({ error: error.message }));
-    let reply = node.olderRunId === undefined ? await attempt(SUMMARY) : "";
-    const isOlder = reply === "";
-    if (isOlder) reply = await attempt(SECTIONS);
+    const reply = await ask(id, SUMMARY).catch((error: Error) => ({ error: error.message }));
     node.hasOpenQuestion = false;
     this.revision++;
     if (typeof reply !== "string") {
@@ -147,9 +139,6 @@ export class FigureSurvey {
     }
     node.problem = undefined;
     node.reading = new NodeReading(reply, this.#clock.monotonicMs(), node.reading);
-    const runId = node.reading.text("run_id");
-    // After a restart the node may be a newer one.
-    node.olderRunId = isOlder && (node.olderRunId ?? runId) === runId ? runId : undefined;
     this.#onReading(id, node.reading);
   }
 }

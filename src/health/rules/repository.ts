@@ -23,11 +23,7 @@ function archiverRule(field: string, words: Words): HealthRule {
 /** Returns how the place of `node` differs from that of `model`. Two paths may lead to one repository. */
 function differenceOf(node: AnsweringNode, model: AnsweringNode): string | false {
   const { info } = node;
-  if (!info.has("backup_to")) {
-    // Versions up to 0.11.0 report no place, and their spares nothing of a backup.
-    const wouldReport = node.version === model.version || node.role !== "spare";
-    return wouldReport && !info.has("backup_behind") && "it has none";
-  }
+  if (!info.has("backup_to")) return "it has none";
   const isSame = (name: string) =>
     info.text(name) !== "" && info.text(name) === model.info.text(name);
   if (isSame("backup_to") || isSame("backup_repository")) return false;

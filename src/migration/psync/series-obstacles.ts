@@ -12,11 +12,7 @@ import {
 } from "../../base/record/series-shape.ts";
 import { keySlotOf, type SlotHash } from "../../base/slots/slot.ts";
 import { type Obstacles, shownKey } from "../../rdb/obstacles.ts";
-import {
-  LATE_SAMPLE,
-  NAN_FOR_OLD_TARGET,
-  UNKNOWN_AGGREGATION,
-} from "../../rdb/series/series-rules.ts";
+import { LATE_SAMPLE, UNKNOWN_AGGREGATION } from "../../rdb/series/series-rules.ts";
 import type { EncodedCommand } from "./encoded-command.ts";
 
 const SAMPLE_WORDS = 3;
@@ -27,8 +23,6 @@ const LONG_COMMAND_BYTES = 3000;
 export interface SeriesLimits {
   /** Given if the target is sharded: a rule of a time series then holds only within a slot. */
   readonly linkHash?: SlotHash | undefined;
-  /** True if a writer of the target is older than dkv 0.10.0. It would leave out a NaN of TS.MADD without a word. */
-  readonly lacksNan?: boolean | undefined;
 }
 
 /** `linkHash` is that of a sharded target. Returns undefined if the rule can hold there. */
@@ -48,17 +42,6 @@ const timeProblem = (words: EncodedCommand, at: number): string | undefined => {
   return Number(words.lower(at)) > SAMPLE_TIME_MAX ? LATE_SAMPLE.reason : undefined;
 };
 
-const sampleProblem = (
-  words: EncodedCommand,
-  keyAt: number,
-  { lacksNan }: SeriesLimits,
-): string | undefined => {
-  const at = keyAt + 2;
-  if (lacksNan && (words.is(at, "nan") || words.is(at, "-nan") || words.is(at, "+nan")))
-    return NAN_FOR_OLD_TARGET.reason;
-  return timeProblem(words, keyAt + 1);
-};
-
 /** Returns an index beyond the last word if the option is missing. */
 const after = (words: EncodedCommand, option: string): number => {
   let at = 2;
@@ -75,16 +58,14 @@ const labelsProblem = (words: EncodedCommand): string | undefined => {
 };
 
 const problemOf = (words: EncodedCommand, limits: SeriesLimits): string | undefined => {
-  const { linkHash, lacksNan } = limits;
+  const { linkHash } = limits;
   if (words.count < 3) return undefined;
-  if (words.is(0, "ts.add")) return sampleProblem(words, 1, limits) ?? labelsProblem(words);
+  if (words.is(0, "ts.add")) return timeProblem(words, 2) ?? labelsProblem(words);
   if (words.is(0, "ts.incrby") || words.is(0, "ts.decrby"))
     return timeProblem(words, after(words, "timestamp")) ?? labelsProblem(words);
   if (words.is(0, "ts.deleterule")) return whyNoLink(words.word(1), words.word(2), linkHash);
   if (!words.is(0, "ts.createrule")) return labelsProblem(words);
   if (!Object.hasOwn(Aggregation, words.lower(4))) return UNKNOWN_AGGREGATION.reason;
-  if (lacksNan && (words.is(4, "countnan") || words.is(4, "countall")))
-    return NAN_FOR_OLD_TARGET.reason;
   return timeProblem(words, 6) ?? whyNoLink(words.word(1), words.word(2), linkHash);
 };
 
@@ -102,7 +83,7 @@ export const admitSeriesCommand = (
     return reason === undefined;
   }
   for (let at = 1; at < words.count; at += SAMPLE_WORDS) {
-    const reason = sampleProblem(words, at, limits);
+    const reason = timeProblem(words, at + 1);
     if (reason !== undefined)
       obstacles.meet({ kind: "modules", reason, key: words.word(at), database });
   }

@@ -43,9 +43,6 @@ export function unheldSeries(what: string): UnheldValue {
 }
 
 export const LATE_SAMPLE = unheldSeries(`with a timestamp beyond ${SAMPLE_TIME_MAX}`);
-export const NAN_FOR_OLD_TARGET = unheldSeries(
-  "with NaN or a rule that counts it, for a target older than dkv 0.10.0",
-);
 export const UNKNOWN_AGGREGATION = unheldSeries("with a rule whose aggregation dkv lacks");
 
 export function readFlag(reader: RdbReader): boolean {

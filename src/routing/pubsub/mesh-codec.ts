@@ -24,17 +24,16 @@
  *   changed   source                             key
  *   flushed   source                                      slots     any key of these slots may have changed
  *
- * The slots of `flushed` are one byte each, 0 if the slot is not concerned. No bytes stand for all slots, as any do for a node of 0.3.
+ * The slots of `flushed` are one byte each, 0 if the slot is not concerned. No bytes stand for all slots.
  *
  * Only the nodes of a plain cluster send these (shared-state.ts explains stamps):
  *
  *   setting   listener                           stamp    notify-keyspace-events
  *   directive listener                           stamp    name, value, replaced value, age in ms, and pairs of node id and
- *                                                         baseline with the sender's first; in hex, divided by spaces;
- *                                                         since 0.5
+ *                                                         baseline with the sender's first; in hex, divided by spaces
  *   script    listener  2 * flags, + 1 if loaded stamp    text
  *   unscript  listener                           stamp              SCRIPT FLUSH
- *   track     listener                                              its first tracking client has come; since 0.5
+ *   track     listener                                              its first tracking client has come
  *   monitor   listener  1 wanted, 0 no longer                       a client has sent MONITOR
  *   line      source                                      line of MONITOR
  *   redirect  listener                           id       keys      an invalidation for the source's client; see invalidations.ts

@@ -354,7 +354,7 @@ export class MessageMesh
   #askNewSources(): void {
     const { node, broker, events, tracking } = this.#parts;
     for (const link of this.#unasked) {
-      if (!node.topology.value.hasMessages(link.peer)) continue;
+      if (node.topology.value.nodeOf(link.peer) === undefined) continue;
       this.#unasked.delete(link);
       const older = this.#sources.get(link.peer);
       if (older !== undefined) this.#dropSource(older);

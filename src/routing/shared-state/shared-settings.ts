@@ -5,7 +5,7 @@
  * A value lasts as long as one node runs, so it outlives a rolling restart. It must not override the files that an operator has
  * changed for that restart. So the nodes remember each other's baseline: the value with which a node has started, or that its
  * CONFIG REWRITE has written since. A node that starts with another value than its baseline keeps that value. A node without a known
- * baseline has that of the node that got the CONFIG SET. The exception is notify-keyspace-events, which nodes of 0.4 share
+ * baseline has that of the node that got the CONFIG SET. The exception is notify-keyspace-events, which is shared
  * without this rule.
  *
  * Stamps only order the changes. A node has started after a change if the change is older than its process: a value travels with

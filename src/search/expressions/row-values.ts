@@ -73,7 +73,7 @@ function comparedOf(given: RowValue): PlainValue {
   return isRounded ? text : value;
 }
 
-/** Returns a text that only equal values have. A number equals its text, which is all that a node of 0.7.0 sends of it. */
+/** Returns a text that only equal values have. A number equals its text. */
 export function identityOf(given: RowValue): string {
   const value = comparedOf(given);
   return typeof value === "number" ? `"${value}"` : (JSON.stringify(value) ?? "");

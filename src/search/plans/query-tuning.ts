@@ -14,7 +14,6 @@ export interface QueryTuning {
   readonly cursorIdleMsMax: number;
 }
 
-/** A node of 0.11.0 sends none, and has these. */
 export const DEFAULT_TUNING: QueryTuning = {
   timeoutMs: 30_000,
   affixBytesMin: 1,

@@ -1,6 +1,6 @@
 /**
- * A request of FT.TAGVALS. It is a search that returns one field of all documents, so replica sets of any version answer it.
- * A set sends only the rows that bring a new tag; one of 0.7.0 sends all.
+ * A request of FT.TAGVALS. It is a search that returns one field of all documents.
+ * A set sends only the rows that bring a new tag.
  *
  * Why not the postings: they have the tags of hidden documents, and only the start of a long tag.
  */
@@ -14,10 +14,6 @@ import { ROWS_MAX } from "../query/value-parser.ts";
 import type { MatchSource, QueryPlan, WriteReply } from "./query-plan.ts";
 import { SearchArguments } from "./search-arguments.ts";
 import { SearchPlan } from "./search-plan.ts";
-
-const TOO_MANY = new CommandError(
-  `ERR a primary of 0.7.0 reads at most ${ROWS_MAX} documents for FT.TAGVALS: upgrade it`,
-);
 
 export class TagValuesPlan implements QueryPlan {
   /** The arguments of the search. */
@@ -52,12 +48,7 @@ export class TagValuesPlan implements QueryPlan {
 
   *answer(source: MatchSource, memory: QueryMemory): Steps<WriteReply> {
     const tags = this.#tags;
-    let rowCount = 0;
-    const total = yield* source((row) => {
-      rowCount++;
-      this.addTags(row, memory);
-    });
-    if (total > Math.max(ROWS_MAX, rowCount)) throw TOO_MANY;
+    yield* source((row) => void this.addTags(row, memory));
     return (reply) => {
       reply.set(tags.size);
       for (const tag of tags) reply.bulkLatin1(tag);

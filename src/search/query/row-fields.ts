@@ -24,7 +24,7 @@ export interface RowLoads {
 
 type TypedValue = string | number | null;
 
-/** Replies show the text. Stages compute with the value, which is left out if it is the text. A node of 0.7.0 neither sends nor reads it. */
+/** Replies show the text. Stages compute with the value, which is left out if it is the text. */
 export type RowField = readonly [name: string, text: string, value?: TypedValue];
 
 /** The names and values of a hash, as bulk strings. */

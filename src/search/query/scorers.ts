@@ -20,8 +20,6 @@ export interface ScoreFormula {
   readonly ignoresDocumentScore?: true;
   /** Whether the query `*` counts as a word that each document has once, with the rarity 1. */
   readonly countsStar?: true;
-  /** Whether tags, numbers and places never count. */
-  readonly ignoresFilters?: true;
   /** Changes each score at the end. */
   scale?(score: number, highest: number): number;
 }
@@ -59,5 +57,3 @@ export const SCORERS: Readonly<Record<string, ScoreFormula>> = {
 };
 
 export const DEFAULT_SCORER = BM25STD;
-/** A node of 0.7.0 computes this one for every SCORER. */
-export const FORMER_SCORER: ScoreFormula = { ...BM25STD, ignoresFilters: true };

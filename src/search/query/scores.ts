@@ -49,8 +49,7 @@ export function scoredWords(condition: QueryCondition, formula: ScoreFormula): S
   if (condition === EVERYTHING) return formula.countsStar ? [STAR] : [];
   const words: ScoredWord[] = [];
   addWords(words, condition, 1, false);
-  const countsAll =
-    !formula.ignoresFilters && words.some(({ isText, isBoosted }) => isBoosted && !isText);
+  const countsAll = words.some(({ isText, isBoosted }) => isBoosted && !isText);
   return countsAll ? words : words.filter(({ isText }) => isText);
 }
 

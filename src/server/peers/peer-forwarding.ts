@@ -78,7 +78,7 @@ const NO_PARTS: readonly Buffer[] = [];
 export interface PeerForwardingOptions {
   readonly transport: Transport;
   readonly clock: Clock;
-  /** Undefined: requests and replies pass whole, as with a node of 0.4. */
+  /** Undefined: requests and replies pass whole. */
   readonly account?: MemoryAccount | undefined;
   /** Gets the messages between gateways and nodes. */
   readonly gateways?: GatewayHandlers | undefined;
@@ -215,10 +215,6 @@ export class PeerForwarding implements Forwarder {
   /** Under a lower limit a run could be too large, though none of its commands is. */
   takesRuns(node: TopologyNode): boolean {
     return this.#unitBytesMax === FORWARD_BYTES_MAX && this.#forwarder.takesRuns(node.id);
-  }
-
-  takesChanges(node: TopologyNode): boolean {
-    return this.#forwarder.takesChanges(node.id);
   }
 
   recall(node: TopologyNode, isRecalled: (unit: ForwardUnit) => boolean): void {

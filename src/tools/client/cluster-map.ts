@@ -12,7 +12,7 @@ import { errorOf } from "./resp-client.ts";
 
 export type MapName = "INFO" | "NODES" | "SHARDS" | "SLOTS";
 
-/** Returns the reply to CLUSTER `name`. A plain cluster refuses that and has CLUSTER SHOW, which older nodes lack. */
+/** Returns the reply to CLUSTER `name`. A plain cluster refuses that and has CLUSTER SHOW. */
 export async function askMap(
   ask: (words: Words) => Promise<Buffer>,
   name: MapName,
@@ -23,7 +23,7 @@ export async function askMap(
   return errorOf(shown) === undefined ? shown : reply;
 }
 
-/** Returns the zones and machines of the cluster, or the error that the node replies, as an older one does. */
+/** Returns the zones and machines of the cluster, or the error that the node replies. */
 export async function askLayout(
   ask: (words: Words) => Promise<Buffer>,
 ): Promise<ReportedLayout | string> {
@@ -31,7 +31,7 @@ export async function askLayout(
   return errorOf(reply) ?? layoutOfReport(JSON.parse(textOf(reply)) as LayoutReport);
 }
 
-/** Older nodes, and servers that are not dkv, tell no hash. */
+/** Servers that are not dkv tell no hash. */
 export async function askSlotHash(ask: (words: Words) => Promise<Buffer>): Promise<SlotHash> {
   return (await ask(["INFO", "dkv"])).includes("\nslot_hash:crc16\r") ? "crc16" : "crc32";
 }

@@ -69,7 +69,7 @@ export interface ClusterPicture {
   readonly guideId: string;
   /** On the wall clock. */
   readonly takenMs: number;
-  /** Undefined if the node that was asked is older than 0.4.0. */
+  /** Undefined if the node that was asked refuses to show it. */
   readonly layout?: ReportedLayout | undefined;
 }
 
@@ -175,7 +175,7 @@ export class ClusterPoller implements ClusterView {
     const nodesText = textOf(await askMap(ask, "NODES"));
     const info = textOf(await askMap(ask, "INFO"));
     const clusterInfo = infoFields(info);
-    // The guide may be the only node that can be reached from here. Older nodes show no mode.
+    // The guide may be the only node that can be reached from here. A user may lack the right to INFO.
     const own = await ask(["INFO", "dkv"]);
     const isPlain =
       errorOf(own) === undefined

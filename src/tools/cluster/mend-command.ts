@@ -239,7 +239,7 @@ class MendRun {
     const layout = await askLayout((words) => this.#poller.ask(words));
     if (typeof layout !== "string") return layout;
     throw new ToolError(`the node does not show the places of the cluster: ${layout}`, {
-      hint: "Ask a node of a cluster that runs dkv 0.4.0 or later.",
+      hint: "Ask a node of a cluster, as a user that may send CLUSTER SHOW.",
     });
   }
 

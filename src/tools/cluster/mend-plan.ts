@@ -17,7 +17,6 @@ import {
   risksOf,
 } from "../../base/placement/failure-domains.ts";
 import { isWhole, spreadingHandovers } from "../../base/placement/writer-spread.ts";
-import { formatOfVersion } from "../../base/record/formats.ts";
 import type {
   ReportedCopies,
   ReportedLayout,
@@ -45,13 +44,6 @@ export interface MendWish {
   /** The ids of the spares that can join a set. */
   readonly spareIds: readonly string[];
   readonly keepsWriters: boolean;
-}
-
-const MENDING_FORMAT = formatOfVersion("0.4.0");
-
-/** Returns true if the node swaps members as a writer, and can leave as a learner. */
-export function canMend({ version }: ReportedPlace): boolean {
-  return version !== "" && formatOfVersion(version) >= MENDING_FORMAT;
 }
 
 export function planMend(layout: ReportedLayout, wish: MendWish): MendPlan {
@@ -104,9 +96,9 @@ class Draft {
         ({ nodeId }) => this.layout.nodes.get(nodeId)?.isPresent,
       );
       const swap = this.#bestSwap(set, learners);
-      if (swap !== undefined && canMend(this.#node(set.writer!))) return this.#swap(set, swap);
-      const node = learners.map(({ nodeId }) => this.#node(nodeId)).find(canMend);
-      if (swap !== undefined || node === undefined) continue;
+      if (swap !== undefined) return this.#swap(set, swap);
+      if (learners.length === 0) continue;
+      const node = this.#node(learners[0]!.nodeId);
       this.#change(set, { learners: without(set.learners, node.id) });
       this.#spareIds.add(node.id);
       return { kind: "release", setId: set.id, node };
@@ -122,7 +114,7 @@ class Draft {
       .toSorted((a, b) => (formatAddress(a) < formatAddress(b) ? -1 : 1))
       .map(({ id }) => ({ nodeId: id }));
     const [best] = this.#wholeSets
-      .filter(({ id, writer }) => atRisk.has(id) && canMend(this.#node(writer!)))
+      .filter(({ id }) => atRisk.has(id))
       .flatMap((set) => {
         const swap = this.#bestSwap(set, spares);
         return swap === undefined ? [] : { set, swap };

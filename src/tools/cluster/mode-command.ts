@@ -38,7 +38,7 @@ export function addModeCommand(cluster: Command, environment: ToolEnvironment): 
     .addHelpText(
       "after",
       `
-plain: one replica set, and each node looks like a Redis by itself. It needs one set, no moves, and dkv 0.3.0 on all nodes.
+plain: one replica set, and each node looks like a Redis by itself. It needs one set, and no moves.
 sharded: clients see Redis Cluster, and more sets can be formed. It needs all keys in database 0.
 With a change, every node closes its clients.
 

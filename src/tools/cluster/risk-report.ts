@@ -9,7 +9,6 @@ import {
 } from "../../base/placement/failure-domains.ts";
 import { isWhole } from "../../base/placement/writer-spread.ts";
 import type { ReportedCopies, ReportedLayout } from "../../base/reports/layout-report.ts";
-import { canMend } from "./mend-plan.ts";
 
 /** Returns one risk for each set: that of its zones, if it has both. */
 export function gravestRisks(layout: ReportedLayout): SetRisk[] {
@@ -30,8 +29,6 @@ function remedyFor(layout: ReportedLayout, set: ReportedCopies, kind: DomainKind
   if (set.isDraining) return "It is being drained: wait for that to end";
   if (!isWhole(layout, set))
     return "It lacks a member or its primary: start its missing nodes, or a spare, which joins by itself";
-  const writer = layout.nodes.get(set.writer!)!;
-  if (!canMend(writer)) return `Its primary runs dkv ${writer.version}: upgrade its nodes`;
   const places = set.members.flatMap(({ nodeId }) => layout.nodes.get(nodeId) ?? []);
   const domains = domainsOf(places, kind);
   const most = Math.max(...domains.map(({ length }) => length));

@@ -44,7 +44,7 @@ function tooOldIn({ sets }: ClusterPicture): AskedNode[] {
   });
 }
 
-/** Returns undefined if no node with data reports its format: those before 0.13.0 do not. */
+/** Returns undefined if no node with data reports its format. */
 export function wayBackOf(picture: ClusterPicture): WayBack | undefined {
   const told = holdersIn(picture).filter((node) => formatOf(node) > 0);
   const [newest] = told.toSorted((a, b) =>

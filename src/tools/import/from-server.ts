@@ -86,7 +86,7 @@ class ServerImport {
     }
   }
 
-  async #openTargets(sets: TargetSets, { valueBytesMax, lacksNan }: TargetFacts): Promise<void> {
+  async #openTargets(sets: TargetSets, { valueBytesMax }: TargetFacts): Promise<void> {
     const { obstacles, match, isFollowing, isReplacing, environment } = this.#request;
     const { isCluster, shardOfSlot } = this.#source.map;
     const warn = (text: string) =>
@@ -95,7 +95,7 @@ class ServerImport {
       const shard = isCluster ? { index, shardOfSlot } : undefined;
       const target = await ImportTarget.openAt(sets, {
         source,
-        rules: { obstacles, match, valueBytesMax, lacksNan, isShared: isReplacing, shard },
+        rules: { obstacles, match, valueBytesMax, isShared: isReplacing, shard },
         isReadOnly: isFollowing && !isReplacing,
         patienceMs: isFollowing ? Infinity : OPEN_PATIENCE_MS,
         warn,

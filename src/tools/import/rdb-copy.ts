@@ -29,7 +29,7 @@ import type { Words } from "../../resp/request-encoder.ts";
 import { checkPathBytes, pathLengths } from "./document-commands.ts";
 import type { ImportPass } from "./import-pass.ts";
 import type { ImportRequest } from "./import-request.ts";
-import { checkLinks, checkNan, requireSeries } from "./series-commands.ts";
+import { checkLinks, requireSeries } from "./series-commands.ts";
 import type { TargetFacts } from "./target-facts.ts";
 import { StreamOutline, temporaryKey, valueCommands } from "./value-commands.ts";
 
@@ -264,7 +264,6 @@ export class RdbCopy {
     const { facts } = this.#plan;
     requireSeries(facts);
     for (const part of parts) {
-      checkNan(part, facts);
       if (part.kind === "end") checkLinks(item, part.shape, facts, this.#request.obstacles);
       yield;
     }

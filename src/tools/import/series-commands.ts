@@ -2,13 +2,13 @@
  * Builds a time series by commands: RESTORE of an empty one, TS.MADD, and last its shape. No public command sets an open bucket, or
  * links a key that has not arrived. So a feed has TS.ALTER … _SHAPE (commands/series/series-shapes.ts).
  */
-import { countsNan, type SeriesShape } from "../../base/record/series-shape.ts";
+import type { SeriesShape } from "../../base/record/series-shape.ts";
 import { formatShortest } from "../../base/text/double.ts";
 import { whyNoLink } from "../../migration/psync/series-obstacles.ts";
 import type { Obstacles } from "../../rdb/obstacles.ts";
 import type { RdbKey } from "../../rdb/rdb-file.ts";
 import { outlinePayload, type SeriesPart } from "../../rdb/series/rdb-series.ts";
-import { NAN_FOR_OLD_TARGET, unheldSeries } from "../../rdb/series/series-rules.ts";
+import { unheldSeries } from "../../rdb/series/series-rules.ts";
 import type { Words } from "../../resp/request-encoder.ts";
 import type { TargetFacts } from "./target-facts.ts";
 
@@ -30,13 +30,6 @@ export function* seriesCommands(key: Words[number], parts: Iterable<SeriesPart>)
 /** Throws UnheldValue. */
 export function requireSeries({ commands }: TargetFacts): void {
   if (!commands.has("ts.madd")) throw unheldSeries("for a target without the TS commands");
-}
-
-/** Throws UnheldValue if the target is too old for the samples or the rules. */
-export function checkNan(part: SeriesPart, { lacksNan }: TargetFacts): void {
-  if (!lacksNan) return;
-  if (part.kind === "samples" ? part.values.includes(Number.NaN) : part.shape.rules.some(countsNan))
-    throw NAN_FOR_OLD_TARGET;
 }
 
 /** Each rule that cannot hold at the target is an obstacle. If that is skipped, the series is imported all the same. */

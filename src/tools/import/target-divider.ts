@@ -37,8 +37,6 @@ export interface StreamRules {
   readonly obstacles: Obstacles;
   readonly match: Glob | undefined;
   readonly valueBytesMax: number;
-  /** As that of SeriesLimits. */
-  readonly lacksNan?: boolean;
   /** The target has keys of others, so the source may not flush it. */
   readonly isShared: boolean;
   /** Of a source that is one shard of a Redis Cluster. */
@@ -183,10 +181,10 @@ export class BatchDivider {
 
   #admitsSeries(set: number, database: number): boolean {
     if (this.#rules === undefined) return true;
-    const { obstacles, lacksNan } = this.#rules;
+    const { obstacles } = this.#rules;
     const { linkHash } = this.#target;
     const command = this.#command;
-    if (!admitSeriesCommand(command, database, obstacles, { linkHash, lacksNan })) return false;
+    if (!admitSeriesCommand(command, database, obstacles, { linkHash })) return false;
     if (set !== SEVERAL || command.is(0, "ts.madd")) return true;
     const reason = "a rule of which --match leaves out one key";
     obstacles.meet({ kind: "modules", reason, key: command.word(1), database });

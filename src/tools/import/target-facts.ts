@@ -1,6 +1,6 @@
 /** What an import has to know of its target before it writes: its limits, its commands, and whether it has keys. */
 
-import { formatOfVersion, NAN_FORMAT } from "../../base/record/formats.ts";
+import { isTooOld, tooOldText } from "../../base/oldest-peer.ts";
 import type { SlotHash } from "../../base/slots/slot.ts";
 import { countText } from "../../base/text/figures.ts";
 import { kindOfCommand } from "../../migration/psync/command-filter.ts";
@@ -25,8 +25,6 @@ export interface TargetFacts {
   readonly slotHash: SlotHash;
   /** The same if the target is sharded; otherwise undefined. */
   readonly linkHash: SlotHash | undefined;
-  /** Whether a writer is too old for NaN in time series. */
-  readonly lacksNan: boolean;
   /** In lower case; a subcommand as `config|get`. */
   readonly commands: ReadonlySet<string>;
   /** The names of the libraries that the import must not replace. */
@@ -53,6 +51,11 @@ export async function askTarget(request: ImportRequest): Promise<TargetFacts> {
       writer.close();
     }
   }
+  const old = infos.map((fields) => fields.get("dkv_version") ?? "").find(isTooOld);
+  if (old !== undefined)
+    throw new ToolError(`the target runs ${tooOldText(old)}`, {
+      hint: "Upgrade the target first, or use the dkv import of its own version.",
+    });
   const databaseLines = infos.flatMap((fields) =>
     [...fields].filter(([name]) => /^db\d+$/.test(name)),
   );
@@ -64,7 +67,6 @@ export async function askTarget(request: ImportRequest): Promise<TargetFacts> {
     keyCount: databaseLines.reduce((sum, [, text]) => sum + Number(/keys=(\d+)/.exec(text)![1]), 0),
     slotHash: infos[0]!.get("slot_hash") as SlotHash,
     linkHash: sets.linkHash,
-    lacksNan: infos.some((fields) => formatOfVersion(fields.get("dkv_version") ?? "") < NAN_FORMAT),
     commands: new Set(commands.map(String)),
     keptLibraries: new Set(libraries.map((each) => String(mapOf(each).get("library_name")))),
   };

@@ -1,4 +1,5 @@
 /** The replica sets of the target, and the way to each one's writer. A server by itself counts as one set. */
+import { OLDEST_PEER } from "../../base/oldest-peer.ts";
 import { CLIENT_SLOT_COUNT } from "../../base/slots/client-slot.ts";
 import { keySlotCount, keySlotOf, type SlotHash } from "../../base/slots/slot.ts";
 import { authWords, dial } from "../../migration/psync/byte-connection.ts";
@@ -74,7 +75,7 @@ export class TargetSets implements DividerTarget {
     try {
       if (!Array.isArray(listOf(await ask("COMMAND", "INFO", "feed"))[0]))
         throw new ToolError(`${formatAddress(client.address)} has no command FEED`, {
-          hint: "The target has to be dkv 0.4.0 or later. Are source and target exchanged?",
+          hint: `The target has to be dkv ${OLDEST_PEER} or later. Are source and target exchanged?`,
         });
       return new TargetSets({
         addresses,

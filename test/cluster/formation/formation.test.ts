@@ -96,11 +96,11 @@ describe("nodes", () => {
     expect(world.sets[0]!.members.length).toBe(3);
   });
 
-  test("take the place that an older learner cannot fill, and are no spares while they wait for it", () => {
+  test("take the place that a learner which is too old cannot fill, and are no spares while they wait for it", () => {
     const world = new FormingWorld(SEED);
     for (let at = 0; at < 3; at++) world.add(shape);
     world.until("placed", () => world.placed === 3);
-    const old = world.add(shape, "", "0.1.0");
+    const old = world.add(shape, "", "0.13.0");
     world.until("a spare", () => old.formation.isSpare);
     world.nodes[0]!.registration.stop();
     world.nodes[0]!.coordinator.stall();
@@ -116,12 +116,12 @@ describe("nodes", () => {
     world.until("placed", () => spare.setId !== undefined);
   });
 
-  test("form no further set with a node that reads less than the sets with slots", () => {
+  test("form no further set with a node that is too old", () => {
     const world = new FormingWorld(SEED);
     for (let at = 0; at < 3; at++) world.add(shape);
     world.until("placed", () => world.placed === 3);
     world.formsMoreSets = true;
-    world.add(shape, "", "0.1.0").formation.stop();
+    world.add(shape, "", "0.13.0").formation.stop();
     for (let at = 0; at < 2; at++) world.add(shape);
     world.pass(10_000);
     expect(world.sets.length).toBe(1);

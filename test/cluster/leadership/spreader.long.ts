@@ -138,7 +138,7 @@ const OBSTACLES: Record<string, (cluster: SharedCluster) => () => void> = {
     return () => set(false);
   },
   "it has another version"(cluster) {
-    for (const each of cluster.on("a")) each.version = "0.13.0";
+    for (const each of cluster.on("a")) each.version = "0.14.0";
     cluster.reboot("a");
     return () => {
       for (const each of cluster.on("a")) delete each.version;

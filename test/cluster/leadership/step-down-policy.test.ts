@@ -25,8 +25,7 @@ class LinkedSet extends LargeCluster {
   readonly b: Machine;
   readonly c: Machine;
 
-  /** The nodes announce `version`, if it is given. */
-  constructor(version?: string) {
+  constructor() {
     super(1, 1);
     this.storeOptions = { segmentBytes: 1 << 20, segmentPoolBytes: 3 << 20, unitBytesMax: 1 << 20 };
     this.onStarted = (node, life, port) => {
@@ -39,9 +38,7 @@ class LinkedSet extends LargeCluster {
       const way = new StepDownPolicy({ ...parts, port, logger, lossMs });
       this.#parts.set(node, { way, port, trial: new CommitTrial({ ...parts, links: way.links }) });
     };
-    this.add(3, (machine) => {
-      if (version !== undefined) machine.version = version;
-    });
+    this.add(3);
     this.runUntil("a writer", () => this.isServedBy(1));
     this.runFor(1500);
     this.a = this.writer!;
@@ -261,26 +258,6 @@ describe("trials", () => {
     set.switchOff(set.c);
     set.resultOf("the trials", set.partsOf(set.a).way.links.tryAll());
     expect(set.outcomesAt(set.a)).toEqual(["passed", "unanswered"]);
-  });
-
-  test("send nothing to an older node, and count on it for nothing", () => {
-    // A set that today's version has formed is finalized, and would send that node no frames.
-    const set = new LinkedSet("0.12.0");
-    set.switchOff(set.c);
-    set.c.version = "0.11.0";
-    set.c.process.boot();
-    set.runUntil("its start", () => set.c.node?.member?.hearsWriter === true);
-    const { way, port } = set.partsOf(set.c);
-    way.stop();
-    // Its own first trials are still answered.
-    set.runFor(PATIENCE_MS);
-    const refuse = () => expect.unreachable("a message that an older node does not know");
-    port.receiver = { onLong: refuse, onReport: refuse, onConnected: () => undefined };
-    set.resultOf("the trials", set.partsOf(set.a).way.links.tryAll());
-    expect(set.outcomesAt(set.a)).toEqual(["passed"]);
-    set.loseLong([set.a], set.machines);
-    set.write();
-    set.expectSameWriter();
   });
 
   test("wait for a node that does not run for a while", () => {

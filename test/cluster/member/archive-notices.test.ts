@@ -6,18 +6,17 @@ import { Topology, type TopologyNode } from "../../../src/cluster/topology.ts";
 import { TraceLogger } from "../../sim/cluster/trace-logger.ts";
 import { SimulatedClock } from "../../support/simulated-clock.ts";
 
-const VERSIONS = { writer: "0.4.0", replica: "0.4.0", older: "0.3.0" };
-type Name = keyof typeof VERSIONS;
+type Name = "writer" | "replica";
 
 function nodeOf(id: Name): TopologyNode {
   const address = { host: id, port: 1, peerPort: 2, hostname: "" };
-  return { id, ...address, health: "online", version: VERSIONS[id] };
+  return { id, ...address, health: "online" };
 }
 
 /** A set in epoch 3. The nodes in `without` have no backup-to. */
 function setWith(without: readonly Name[] = []) {
   const clock = new SimulatedClock(0);
-  const nodes = { writer: nodeOf("writer"), replicas: [nodeOf("replica"), nodeOf("older")] };
+  const nodes = { writer: nodeOf("writer"), replicas: [nodeOf("replica")] };
   const set = { id: "set", epoch: 3, ...nodes, slots: [], isDraining: false, writeQuorum: 2 };
   const topology = new CurrentTopology(new Topology(1, [set]));
   const receivers: string[] = [];
@@ -49,7 +48,7 @@ function setWith(without: readonly Name[] = []) {
   return { writer, replica, receivers, pass };
 }
 
-test("a replica learns how far the archive is, and a node of 0.3 is told nothing", () => {
+test("a replica learns how far the archive is", () => {
   const { writer, replica, receivers, pass } = setWith();
   writer.archive.archivedIndex = 2 ** 40;
   pass(30);

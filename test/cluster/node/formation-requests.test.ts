@@ -1,6 +1,5 @@
 /** What forming and joining ask of the coordinator, and how they exclude each other. */
 import { expect, test } from "bun:test";
-import { replicaSetDocument } from "../../../src/cluster/coordination/documents.ts";
 import { presencePath, setPath } from "../../../src/cluster/coordination/paths.ts";
 import { requestsOf } from "./coordinated-world.ts";
 import { type FormingNode, FormingWorld, nodeIdOf } from "./forming-world.ts";
@@ -130,28 +129,3 @@ test("a set is not formed with a spare that has joined another one meanwhile", (
   send();
   expect(world.sets).toHaveLength(1);
 });
-
-test.each(["before", "after"])(
-  "a node of 0.3.0 that joins a set %s a new one is formed with it is in one",
-  (when) => {
-    // All sets with slots are of 0.3.0, or the older spare would be put into none.
-    const world = new FormingWorld(SEED);
-    for (let at = 0; at < 3; at++) world.add(SHAPE, "", "0.3.0");
-    world.until("placed", () => world.placed === 3);
-    world.formsMoreSets = true;
-    const set = world.sets[0]!;
-    const former = world.add(SHAPE);
-    const older = world.add(SHAPE, "", "0.3.0");
-    older.formation.stop();
-    world.add(SHAPE);
-    const send = holdStep(world, former);
-    if (when === "after") send();
-    // The whole of its join.
-    const learners = [{ nodeId: nodeIdOf(5), incarnation: 1 }];
-    const data = replicaSetDocument.encode({ ...set, learners });
-    const { kind } = world.settled(older.coordinator.write(setPath(set.id), data, 0));
-    send();
-    expect([kind, world.sets.length]).toEqual(when === "after" ? ["conflict", 2] : ["ok", 1]);
-    expectEachInOneSet(world);
-  },
-);

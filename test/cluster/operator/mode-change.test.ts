@@ -1,5 +1,7 @@
 /** The mode in the cluster's document: nodes follow it, and a change leaves no key where a sharded cluster would not show it. */
+
 import { describe, expect, test } from "bun:test";
+import { OLDEST_PEER } from "../../../src/base/oldest-peer.ts";
 import type { Refusal } from "../../../src/base/reply-errors.ts";
 import type { Operation } from "../../../src/cluster/coordination/coordinator.ts";
 import {
@@ -18,7 +20,6 @@ import {
   nodePath,
   PRESENCE_PATH,
   plainMarkPath,
-  presencePath,
   setPath,
 } from "../../../src/cluster/coordination/paths.ts";
 import { type ClusterMode, CurrentTopology } from "../../../src/cluster/current-topology.ts";
@@ -28,9 +29,12 @@ import { Topology } from "../../../src/cluster/topology.ts";
 import { CoordinatedWorld, SESSION_MS } from "../node/coordinated-world.ts";
 
 const SEED = Number(process.env["DKV_TEST_SEED"] ?? 1);
-const [CLUSTER, SET, WRITER, REPLICA, SPARE] = ["c", "5", "1", "2", "3"].map((digit) =>
-  digit.repeat(40),
-) as [string, string, string, string, string];
+const [CLUSTER, SET, WRITER, REPLICA] = ["c", "5", "1", "2"].map((digit) => digit.repeat(40)) as [
+  string,
+  string,
+  string,
+  string,
+];
 const NO_BYTES = new Uint8Array(0);
 const FIRST_TERM: ReplicaSetDocument = {
   ...{ format: 1, id: SET, epoch: 1, phase: "ACTIVE", writer: WRITER, claim: "a".repeat(32) },
@@ -104,7 +108,7 @@ class ModeWorld extends CoordinatedWorld {
       clusterId: CLUSTER,
       configured,
     });
-    this.putNode(nodeId, "0.3.0");
+    this.putNode(nodeId, OLDEST_PEER);
     return { ...parts, follower, change: new ModeChange({ ...parts, follower }) };
   }
 
@@ -315,9 +319,8 @@ describe("the change to sharded", () => {
 });
 
 describe("the change to plain", () => {
-  test("works at any node, and gives the document a format that older nodes refuse", () => {
+  test("works at any node, and gives the document its format", () => {
     const world = new ModeWorld("sharded");
-    world.putNode(SPARE, "0.2.0");
     expect(world.change("plain", world.replica)).toBeUndefined();
     expect(world.cluster).toMatchObject({ format: 2, mode: "plain" });
     expect(world.change("plain", world.replica)).toBeUndefined();
@@ -330,19 +333,6 @@ describe("the change to plain", () => {
       "this one has 2",
     ],
     ["a move", (world) => world.put(movePath(SET), NO_BYTES), "slots are on the move"],
-    [
-      "an older member",
-      (world) => world.putNode(REPLICA, "0.2.0"),
-      `${REPLICA} at h:1 runs dkv 0.2.0`,
-    ],
-    [
-      "an older spare that is present",
-      (world) => {
-        world.putNode(SPARE, "0.1.0");
-        world.put(presencePath(SPARE), NO_BYTES);
-      },
-      "runs dkv 0.1.0",
-    ],
   ])("is refused with %s", (_, prepare, words) => {
     const world = new ModeWorld("sharded");
     prepare(world);
@@ -350,15 +340,12 @@ describe("the change to plain", () => {
     expect(world.mode).toBe("sharded");
   });
 
-  test.each<[string, (world: ModeWorld) => void]>([
-    ["a set is formed", (world) => world.putCluster({ ...world.cluster, setsFormed: 2 })],
-    ["a node goes back to an older version", (world) => world.putNode(REPLICA, "0.2.0")],
-  ])("is refused if %s just before the write", (_, interfere) => {
+  test("is refused if a set is formed just before the write", () => {
     const world = new ModeWorld("sharded");
     const { coordinator } = world.writer;
     const multi = coordinator.multi.bind(coordinator);
     coordinator.multi = (operations) => {
-      interfere(world);
+      world.putCluster({ ...world.cluster, setsFormed: 2 });
       return multi(operations);
     };
     expect(world.change("plain")).toStartWith("ERR");

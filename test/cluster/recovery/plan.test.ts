@@ -96,12 +96,3 @@ test("the plan says so if no node has kept the newest rules", () => {
     notes: [expect.stringContaining("check ACL LIST")],
   });
 });
-
-test("an absent node of an older version has to be restarted or given up", () => {
-  const nodes = [nodeOf(0), nodeOf(1), { ...nodeOf(2), version: "0.3.0" }];
-  const all = ONE_SET.map((report) => ({ ...report, kept: { ...report.kept!, nodes } }));
-  const reports = all.slice(0, 2);
-  expect(decide(reports)).toMatchObject({ refusals: [{ missing: [idOf(2)] }] });
-  expect(decide(reports, { without: [idOf(2)] })).toMatchObject({ kind: "plan", losses: [] });
-  expect(decide(all).kind).toBe("plan");
-});

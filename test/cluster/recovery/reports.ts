@@ -20,7 +20,7 @@ export const setId = (set: number) => setIdOf(CLUSTER_ID, set);
 export function nodeOf(node: number, incarnation = 1): NodeDocument {
   return {
     ...{ format: 1, id: idOf(node), host: "h", port: 7000 + node, peerPort: 1, hostname: "" },
-    ...{ incarnation, bootId: "00000000-0000-4000-8000-000000000001", version: "0.4.0" },
+    ...{ incarnation, bootId: "00000000-0000-4000-8000-000000000001", version: "0.14.0" },
   };
 }
 

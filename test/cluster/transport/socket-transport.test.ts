@@ -159,6 +159,21 @@ describe("SocketTransport, strangers", () => {
     expect(a.in.events).toEqual([]);
   });
 
+  test("a refused node loses its links in both directions, and gets them back when that ends", async () => {
+    const [a, b] = [start("a"), start("b")];
+    connect(a, b);
+    connect(b, a);
+    await Promise.all([linked(a, b), linked(b, a)]);
+    a.transport.setRefused(new Map([[b.id, "it is too old"]]));
+    await until("refusal", () =>
+      b.logger.reasons.includes("refused by the peer: protocol version"),
+    );
+    expect([linkOf(a, b), linkOf(b, a)]).toEqual([undefined, undefined]);
+    expect(a.transport.problemWith(b.id)).toBe("it is too old");
+    a.transport.setRefused(new Map());
+    await Promise.all([linked(a, b), linked(b, a)]);
+  });
+
   test("an older incarnation does not replace a newer one; a newer connection does replace", async () => {
     const a = start("a");
     const newer = start("b", { incarnation: 2 });

@@ -95,73 +95,6 @@ describe("a cluster without users", () => {
     ]);
   });
 
-  test("refuses the first user while an older node is registered", () => {
-    const world = new UsersWorld(1, 2);
-    world.register(2, "0.2.0");
-    const refusal = /127.0.0.1:7002 runs dkv 0.2.0, which has no users: upgrade it first/;
-    expect(() => world.settled(world.setUser(0, "alice"))).toThrow(refusal);
-    expect(() => world.settled(world.start(1, ALICE))).toThrow(refusal);
-    expect([world.document, clusterOf(world).format]).toEqual([undefined, 1]);
-  });
-
-  test("refuses a rule that a node of 0.3.0 does not know, also after the first user", () => {
-    const world = new UsersWorld(1, 0);
-    const set = (rules: string) =>
-      world.settled(
-        writeUsers(world.operator, { edit: () => new Map([["alice", `on ${rules}`]]), wallMs: 1 }),
-      );
-    world.register(2, "0.3.0");
-    const refusal = "runs dkv 0.3.0, which does not know the rule";
-    expect(() => set("+@all -feed")).toThrow(`${refusal} '-feed': upgrade it first`);
-    set("~-feed &+feed +@all -xnack -get +get|feed");
-    const { usersVersion } = world.document!;
-    for (const rules of ["-feed +get", "(-@all +feed|list)", "+delex|k", '(-@all "+xnack|a)")'])
-      expect(() => set(rules)).toThrow(refusal);
-    expect(world.document!.usersVersion).toBe(usersVersion);
-    world.forget(2);
-    world.register(2, "0.4.0");
-    expect(() => set("+client|reads")).toThrow("does not know the rule '+client|reads'");
-    world.forget(2);
-    world.register(2, "0.5.0");
-    for (const rule of [
-      "-json.debug|memory",
-      "+bf.add|k",
-      "+ft.search|i",
-      "-compact",
-      "+increx|k",
-      "-feed|release",
-    ])
-      expect(() => set(rule)).toThrow(`does not know the rule '${rule}'`);
-    set("+@json -bf.add");
-    world.forget(2);
-    world.register(2, "0.8.0");
-    expect(() => set("+ts.add|k")).toThrow("does not know the rule '+ts.add|k'");
-    expect(() => set("-scrub")).toThrow("does not know the rule '-scrub'");
-    set("+@timeseries -ts.add");
-    world.forget(2);
-    world.register(2, "0.11.0");
-    expect(() => set("+ft.config|get")).toThrow("does not know the rule '+ft.config|get'");
-    expect(() => set("+trial")).toThrow("does not know the rule '+trial'");
-    expect(() => set("-finalize")).toThrow("does not know the rule '-finalize'");
-    expect(() => set("+vadd|k")).toThrow("does not know the rule '+vadd|k'");
-    set("+@all -feed");
-    expect(world.document!.users).toEqual([["alice", "on +@all -feed"]]);
-  });
-
-  test("takes the users of its last older node, once that has registered its upgrade", () => {
-    const world = new UsersWorld(1, 1);
-    world.register(1, "0.2.0");
-    const admission = Promise.withResolvers<void>();
-    const started = world.start(1, ALICE, admission.promise);
-    world.pass(1000);
-    world.forget(1);
-    world.register(1);
-    admission.resolve();
-    world.settled(started);
-    world.pass(1000);
-    expect(admitting(world)).toEqual([0, 1]);
-  });
-
   test("gets a format with the first user that a change of the mode keeps", () => {
     const cluster = clusterOf(withAlice(1));
     const changed = [cluster, withMode(cluster, "plain"), withMode(cluster, "sharded")];
@@ -263,12 +196,6 @@ describe("a change of the users", () => {
     world.forget(2);
     world.settled(change);
     expect(world.document!.holders.map(({ nodeId }) => nodeId)).not.toContain(idOf(2));
-  });
-
-  test("names an older node that has slipped in", () => {
-    const world = withAlice(2);
-    world.register(2, "0.2.0");
-    expect(() => world.settled(world.deleteUser(0, "alice"))).toThrow(/^UNKNOWN .*:7002\./);
   });
 
   test("is refused without the coordinator, and beyond the size of the document", () => {

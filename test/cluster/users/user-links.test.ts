@@ -4,8 +4,8 @@ import { UserLinks } from "../../../src/cluster/users/user-links.ts";
 
 const CHANNEL_USERS = 4;
 
-/** Returns what becomes of one message from the node "old". */
-function deliver(channel: number, text: string, shutOut: string[] = []): string[] {
+/** Returns what becomes of one message. */
+function deliver(channel: number, text: string): string[] {
   const events: string[] = [];
   const links = new UserLinks();
   const nothing = () => undefined;
@@ -14,9 +14,8 @@ function deliver(channel: number, text: string, shutOut: string[] = []): string[
     onMessage: () => events.push("passed on"),
   });
   links.start((_, message) => ({ ...message, isAnswer: true }));
-  links.shutOut(new Set(shutOut));
   const link: Pick<Link, "peer" | "send" | "close"> = {
-    peer: "old",
+    peer: "other",
     send: (_, [head]) => events.push(`${head}`) > 0,
     close: () => events.push("closed"),
   };
@@ -31,7 +30,6 @@ test("UserLinks answers on the link of the question, and closes it at a malforme
     expect(deliver(CHANNEL_USERS, text)).toEqual(["closed"]);
 });
 
-test("UserLinks passes on forwarded commands, except those of a node that is shut out", () => {
-  expect(deliver(1, "unit", ["other"])).toEqual(["passed on"]);
-  expect(deliver(1, "unit", ["old"])).toEqual(["closed"]);
+test("UserLinks passes on forwarded commands", () => {
+  expect(deliver(1, "unit")).toEqual(["passed on"]);
 });

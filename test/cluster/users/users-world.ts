@@ -50,7 +50,7 @@ export class UsersWorld extends CoordinatedWorld {
     for (let index = 0; index < nodeCount; index++) this.settled(this.start(index));
   }
 
-  register(index: number, version = "0.3.0"): void {
+  register(index: number, version = "0.14.0"): void {
     const id = idOf(index);
     const address = { host: "127.0.0.1", port: 7000 + index, peerPort: 17_000 + index };
     const node = { id, ...address, hostname: "", incarnation: 1, bootId: BOOT_ID, version };
@@ -91,7 +91,6 @@ export class UsersWorld extends CoordinatedWorld {
         },
         send: (to, message) => this.#send(node, this.#nodeOf(to), message),
         isLinked: (to) => this.#areLinked(node, this.#nodeOf(to)),
-        shutOut: () => undefined,
       },
       timeoutMs: () => TIMEOUT_MS,
       install: (lines) => {

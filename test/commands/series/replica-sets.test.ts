@@ -182,21 +182,3 @@ test("RESTORE refuses a rule between two slots, and one from the plain mode is l
   expect(warned.mock.calls.flatMap(([{ destination }]) => destination ?? [])).toEqual(['"far"']);
   expect(info).toContain("cluster_rule_results_dropped:1\r");
 });
-
-test("a writer of 0.9.0 is not asked for parts of groups", async () => {
-  const { cluster } = fixture;
-  const { oldVersion } = cluster;
-  cluster.oldVersion = "0.9.0";
-  cluster.oldNodes.add(cluster.writer(1).id);
-  cluster.tellAll();
-  using asked = spyOn(setQuestions, "askWriters");
-  const rows = await ask("TS.MRANGE - + FILTER a=1 GROUPBY a REDUCE sum");
-  cluster.oldVersion = oldVersion;
-  expect(`${rows} ${asked.mock.calls[0][1].at(-1)}`).toBe("a=1,,10,40 ts.mrange");
-});
-
-test("a query is refused beside a writer without time series", async () => {
-  fixture.cluster.oldNodes.add(fixture.cluster.writer(1).id);
-  fixture.cluster.tellAll();
-  expect(await ask(FIND)).toContain("upgrade it first");
-});

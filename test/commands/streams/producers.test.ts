@@ -2,7 +2,6 @@
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import { mkdirSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { REDIS8_FORMAT } from "../../../src/base/record/formats.ts";
 import { RdbReader } from "../../../src/rdb/rdb-reader.ts";
 import { readStream } from "../../../src/rdb/rdb-stream.ts";
 import { StreamOutline } from "../../../src/tools/import/value-commands.ts";
@@ -11,7 +10,6 @@ import { askAll, until } from "../../support/dkv-cluster.ts";
 import { DkvProcess } from "../../support/dkv-process.ts";
 import { runDkv } from "../../support/managed-dkv.ts";
 import { PlainCluster } from "../../support/plain-cluster.ts";
-import { MemoryLinks, StaticCluster } from "../../support/static-cluster.ts";
 
 const SEED = Number(process.env["DKV_MODEL_SEED"] ?? 1);
 /** After an entry of this time, IDs count up, and no name expires. */
@@ -104,37 +102,6 @@ test("IDMPAUTO tells long values apart, and a long name is refused", async () =>
     expect.stringContaining("at most 2000 bytes"),
   ]);
 });
-
-test("while a node is older, producers and new values of directives are refused, also from a feed or a payload", async () => {
-  const mixed = await StaticCluster.start({ sets: [2], links: new MemoryLinks(), mode: "plain" });
-  try {
-    const { port, store } = mixed.writer(0);
-    const run = (lines: string[]) => askAll(port, lines.map(wordsOf));
-    const lines = [
-      ...["XADD s IDMP p i * f v", "XCFGSET s IDMP-MAXSIZE 5", "XIDMPRECORD s p j 1-0"],
-      ...["CONFIG SET redis-compatibility 8", "CONFIG SET maxmemory-policy allkeys-lrm"],
-      "CONFIG SET notify-keyspace-events Eo",
-    ];
-    mixed.oldVersion = "0.13.0";
-    mixed.oldNodes.add(mixed.nodesOf(0)[1]!.id);
-    mixed.tellAll();
-    const fed = await run(["FEED OPEN f", "XADD s IDMP p i 1-0 f v", "FEED CLOSE f"]);
-    expect(fed[1]).toContain("dkv 0.13.0");
-    await run(["XADD s 1-0 f v"]);
-    expect(await run(lines)).toEqual(lines.map(() => expect.stringMatching(/dkv 0\.1[34]\.0/)));
-    const [, payload] = await ask("XADD named IDMP p i * f v", "DUMP named");
-    expect(await askAll(port, [["RESTORE", "named", "0", `${payload}`]])).toEqual([
-      expect.stringContaining("dkv 0.13.0"),
-    ]);
-    expect(store.log.format).toBeLessThan(REDIS8_FORMAT);
-    mixed.oldNodes.clear();
-    mixed.tellAll();
-    expect(`${await run([...lines, "XLEN s"])}`).toMatch(/^\d+-0(,OK){5},2$/);
-    expect(store.log.format).toBe(REDIS8_FORMAT);
-  } finally {
-    await mixed.stop();
-  }
-}, 120_000);
 
 test("an export brings the names to a new directory, or fails", async () => {
   const root = mkdtempSync(`${tmpdir()}/dkv-producers-`);

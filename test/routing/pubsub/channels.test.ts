@@ -4,6 +4,7 @@ import { MeshSender } from "../../../src/routing/pubsub/mesh-sender.ts";
 import { until } from "../../cluster/transport/transport-support.ts";
 import { encodeRequest, silentClient } from "../../support/raw-connection.ts";
 import { slotOfKey } from "../../support/static-cluster.ts";
+import { hideNode } from "./hidden-node.ts";
 import { holdCommits, PubsubFixture, runAt } from "./pubsub-fixture.ts";
 
 const lab = new PubsubFixture();
@@ -55,14 +56,13 @@ test("the messages of a turn travel together, and only to nodes with subscribers
   expect(flushes).toHaveBeenCalledTimes(1);
 });
 
-test("subscriptions outlive a link, and a node of an old version is not told of them", async () => {
+test("subscriptions outlive a link, and a node is told of them once the topology has it", async () => {
   const subscriber = await lab.connect(lab.writer, "SUBSCRIBE c");
-  lab.cluster.oldNodes.add(lab.other.id);
-  lab.cluster.tellAll();
+  const hidden = hideNode(lab.other.id);
   await lab.relink(lab.other);
   await subscriber.drain("SUBSCRIBE d");
   expect(lab.links.transportOf(lab.writer.id).link(lab.other.id, "forward")!.sentCount).toBe(0);
-  lab.cluster.oldNodes.clear();
+  hidden.mockRestore();
   lab.cluster.tellAll();
   await subscriber.drain("SUBSCRIBE d");
   await (await lab.connect(lab.other)).ask("PUBLISH c m");

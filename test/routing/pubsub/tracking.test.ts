@@ -3,6 +3,7 @@ import { createClient } from "redis";
 import { DoubtedSlots } from "../../../src/routing/pubsub/doubted-slots.ts";
 import { until } from "../../cluster/transport/transport-support.ts";
 import { type ClusterMember, slotOfKey } from "../../support/static-cluster.ts";
+import { hideNode } from "./hidden-node.ts";
 import { holdCommits, PubsubFixture, runAt } from "./pubsub-fixture.ts";
 
 const lab = new PubsubFixture();
@@ -141,10 +142,11 @@ test("a node names the cached keys also when all slots have other writers", asyn
   expect(await reader.pushes(1)).toEqual([`invalidate ${lab.here}`]);
 });
 
-async function makeOtherOld(): Promise<void> {
-  lab.cluster.oldNodes.add(lab.other.id);
-  lab.cluster.tellAll();
+/** The writer follows no key at the other node until the result is disposed of. */
+async function unfollowOther(): Promise<Disposable> {
+  const hidden = hideNode(lab.other.id);
   await lab.relink(lab.other);
+  return hidden;
 }
 
 /** Makes a repeated invalidation take minutes. */
@@ -160,7 +162,7 @@ function scaleTime(speed: number): Disposable {
   };
 }
 
-/** Returns a node-redis that has read `there` and has missed its invalidation. REQUIRES: makeOtherOld(). */
+/** Returns a node-redis that has read `there` and has missed its invalidation. REQUIRES: unfollowOther(). */
 async function missInvalidation() {
   const socket = { host: "127.0.0.1", port: lab.writer.port };
   const client = await createClient({ socket, RESP: 3, clientSideCache: {} }).connect();
@@ -172,7 +174,7 @@ async function missInvalidation() {
 }
 
 test("node-redis drops a reply that came with its invalidation, though its cache was emptied during the read", async () => {
-  await makeOtherOld();
+  using _hidden = await unfollowOther();
   const client = await missInvalidation();
   using _ = { [Symbol.dispose]: () => client.destroy() };
   await (await lab.connect(lab.other)).ask(`SET ${lab.there} new`);
@@ -184,7 +186,7 @@ test.each(["forwarded", "local"])(
   "node-redis shows its own %s write before a missed invalidation is repeated",
   async (kind) => {
     lab.writer.config.set([["cluster-redirect", "forward"]]);
-    await makeOtherOld();
+    using _hidden = await unfollowOther();
     using _delay = delayRepetitions();
     const client = await missInvalidation();
     using _ = { [Symbol.dispose]: () => client.destroy() };
@@ -257,7 +259,7 @@ test("repetitions wait for a forwarded reply, though their timer is due before t
 });
 
 test("a client that was silent through both repetitions gets a third one", async () => {
-  await makeOtherOld();
+  using _hidden = await unfollowOther();
   const reader = await cache(lab.writer);
   using _ = scaleTime(20);
   await reader.ask(`GET ${lab.there}`);
@@ -275,7 +277,7 @@ test("node-redis gets one invalidation for a key that it has read some time ago"
 });
 
 test("an invalidation is repeated twice, and a later write of the key brings no further one", async () => {
-  await makeOtherOld();
+  using _hidden = await unfollowOther();
   const reader = await cache(lab.writer, `GET ${lab.there}`);
   expect(await reader.pushes(3)).toEqual(Array(3).fill(`invalidate ${lab.there}`));
   expect(await reader.ask(`SET ${lab.there} v`)).toBe("OK");
@@ -283,7 +285,7 @@ test("an invalidation is repeated twice, and a later write of the key brings no 
 });
 
 test("a client's write between the two repetitions invalidates the key", async () => {
-  await makeOtherOld();
+  using _hidden = await unfollowOther();
   const reader = await cache(lab.writer, `GET ${lab.there}`);
   await reader.pushes(2);
   using _ = delayRepetitions();
@@ -291,8 +293,8 @@ test("a client's write between the two repetitions invalidates the key", async (
   expect(await reader.drain()).toContain(`invalidate ${lab.there}`);
 });
 
-test("a read at a node of an old version is invalidated right behind its reply", async () => {
-  await makeOtherOld();
+test("a read at a node that is not followed yet is invalidated right behind its reply", async () => {
+  using _hidden = await unfollowOther();
   using _ = delayRepetitions();
   const reader = await cache(lab.writer);
   reader.send(`GET ${lab.there}`);

@@ -227,8 +227,6 @@ export class ClusterNodes {
     const { ensemble, observer, swarm } = this.#options;
     const { syncPolicy, store: storeShape, replication } = swarm;
     const { initialSets, replicationFactor, writeQuorum } = swarm;
-    const isFirst = life.process === this.processes[0] && life.process.bootCount === 1;
-    const isOlder = swarm.hasOlderNode === true && isFirst;
     this.#endedReads += this.servers.get(life.name)?.confirmedReads ?? 0;
     this.servers.delete(life.name);
     const server = await ClusterServer.boot(life, {
@@ -242,7 +240,7 @@ export class ClusterNodes {
       hasUsers: swarm.hasUsers === true,
       spreadsPrimaries: swarm.spreadsPrimaries === true,
       triesLinks: swarm.losesLongMessages === true,
-      version: isOlder ? "0.2.0" : "1",
+      version: "1",
       shape: { mode: swarm.mode, initialSets, replicationFactor, writeQuorum },
       bootId: bootIdOf(this.processes.indexOf(life.process), life.process),
       ...{ retainBytesMax: swarm.retainBytesMax, forwardMs: swarm.forwardMs, observer },

@@ -9,17 +9,15 @@
  *   safety phase: faults ─► liveness phase: every client is served in time ─► all keys are read ─► nodes agree ─► checks
  */
 
-import { ANY_SIZE_FORMAT } from "../../../src/base/record/formats.ts";
 import { MemoryEnsemble } from "../../../src/cluster/coordination/memory-ensemble.ts";
 import { childrenOf } from "../../../src/cluster/coordination/memory-tree.ts";
 import { MOVES_PATH } from "../../../src/cluster/coordination/paths.ts";
 import type { ClusterMode } from "../../../src/cluster/current-topology.ts";
 import { JobQueue } from "../../support/job-queue.ts";
-import { partsOf } from "../../support/store-parts.ts";
 import { FaultSchedule, standardFaults } from "../faults.ts";
 import { History } from "../history.ts";
 import { DoubtAudit } from "../once/doubt-audit.ts";
-import type { Life, SimProcess } from "../process.ts";
+import type { Life } from "../process.ts";
 import { SimRandom } from "../random.ts";
 import { type Scenario, type SeedOptions, type SeedReport, SimulationError } from "../scenario.ts";
 import { Simulation } from "../simulation.ts";
@@ -45,7 +43,6 @@ import {
   withCollections,
   withHeldUnits,
   withLostEnsemble,
-  withOlderNode,
   withPrunes,
   withReplicaReads,
   withSearch,
@@ -107,13 +104,12 @@ export const READS_SCENARIO: Scenario = {
     ).run(seed, options),
 };
 
-/** Held and wide units. Of three seeds one has a plain cluster, and one an older node. */
+/** Held and wide units. Of three seeds one has a plain cluster. */
 export const HELD_SCENARIO: Scenario = {
   name: "held",
   run: (seed, options) => {
     const mode = seed % 3 === 0 ? "plain" : "sharded";
-    const adjust = seed % 3 === 2 ? withOlderNode : withHeldUnits;
-    return clusterScenario(undefined, mode, adjust).run(seed, options);
+    return clusterScenario(undefined, mode, withHeldUnits).run(seed, options);
   },
 };
 
@@ -345,7 +341,6 @@ class ClusterRun {
         this.#check((checks) => {
           this.#backup?.frames.note(server);
           if (!this.#hasTakeOvers) checks.onCommitted(server);
-          if (this.#swarm.hasOlderNode === true) checkFormat(server, this.#nodes.processes[0]!);
         }),
       onLeaseRead: (server) => this.#check((checks) => checks.onLeaseRead(server)),
       onDocument: (document) => this.#check((checks) => checks.onDocument(document)),
@@ -744,12 +739,6 @@ class ClusterRun {
     this.#runUntil(() => found.size === servers.length, "all nodes can be read");
     return found;
   }
-}
-
-function checkFormat({ name, store }: ClusterServer, older: SimProcess): void {
-  const isOlder = older.isUp && older.bootCount === 1;
-  if (isOlder && partsOf(store).log.format >= ANY_SIZE_FORMAT)
-    throw new Error(`${name} has a format that ${older.name} cannot read`);
 }
 
 function hasBrakes({ store }: ClusterServer): boolean {

@@ -364,7 +364,6 @@ export class ClusterServer {
         this.#forwarding.forward(to, units);
       },
       takesRuns: (to) => this.#forwarding.takesRuns(to),
-      takesChanges: (to) => this.#forwarding.takesChanges(to),
       carriesReceipts: true,
       recall: (to, isRecalled) => this.#forwarding.recall(to, isRecalled),
       abandon: () => this.#forwarding.abandon(),

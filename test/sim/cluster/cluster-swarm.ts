@@ -99,8 +99,6 @@ export interface ClusterSwarm extends Swarm {
   readonly quorumTimeoutMs?: number;
   /** Whether every transaction and script runs in a held unit, with a pause before each of its commands. */
   readonly holdsUnits?: boolean;
-  /** Whether the first node calls itself 0.2.0 until it starts again. No log may take format 3 meanwhile. */
-  readonly hasOlderNode?: boolean;
   /** Whether users change all the time. `default` lacks one command, so all forwarded units carry it. */
   readonly hasUsers?: boolean;
   /** Between losses of the ensemble's data, on average; undefined: there are none (ensemble-losses.ts). */
@@ -290,11 +288,6 @@ export function pauseHeldUnits({ holdsUnits }: ClusterSwarm): Disposable {
   const { isDue } = HeldUnit.prototype;
   if (holdsUnits === true) HeldUnit.prototype.isDue = () => true;
   return { [Symbol.dispose]: () => void Object.assign(HeldUnit.prototype, { isDue }) };
-}
-
-/** As withHeldUnits(). There are no spares: an older one would stay out of a set whose format was raised before it came. */
-export function withOlderNode(swarm: ClusterSwarm): ClusterSwarm {
-  return { ...withHeldUnits(swarm), hasOlderNode: true, spares: 0, rebalances: false };
 }
 
 /** As withCollections(), for hashes and their search indexes. */

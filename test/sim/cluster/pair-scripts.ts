@@ -15,7 +15,6 @@ const PRELUDE = `
     if ARGV[2] ~= '' then redis.call('select', ARGV[2]) end
   end`;
 
-/** ZADD comes first: a script keeps its earlier writes if an older node makes that fail. */
 const WRITE = `${PRELUDE}
   local value = ARGV[3]
   redis.call('zadd', KEYS[3], 0, member(value))

@@ -24,7 +24,7 @@ function clusterOf(
       machine: id,
       ...address,
       isPresent: true,
-      version: "0.4.0",
+      version: "0.14.0",
       ...changes[id],
     });
     return { nodeId: id };
@@ -82,18 +82,6 @@ test("a set that lacks a member keeps its learners", () => {
   const { steps, outcome } = planOf(clusterOf(["abc+a"], "c", { c2: { isPresent: false } }));
   expect(steps).toEqual([]);
   expect(adviceOf(outcome)).toEqual([expect.stringContaining("start its missing nodes")]);
-});
-
-test("older nodes are asked nothing that they cannot do", () => {
-  const old = { version: "0.3.0" };
-  const { steps, outcome } = planOf(clusterOf(["aab+c"], "c", { a0: old }));
-  expect(steps).toEqual([]);
-  expect(adviceOf(outcome)).toEqual([
-    expect.stringContaining("Its primary runs dkv 0.3.0: upgrade"),
-  ]);
-  expect(planOf(clusterOf(["aab"], "c", { a1: old })).steps.map(textOf)).toEqual([
-    "swap c3 for a1",
-  ]);
 });
 
 test("the advice names the zones in which a spare does not help", () => {

@@ -126,11 +126,6 @@ describe.each(["crc32", "crc16"] as const)("two sets with %s", (slotHash) => {
     expect(await values(a, b)).toEqual(["1", "1"]);
   });
 
-  test("NaN stops the stream for a target that lacks it", async () => {
-    const target = await open(sets.port, { lacksNan: true });
-    expect(await stream(target, `TS.ADD ${a} 1 NaN`)).toContain("older than dkv 0.10.0");
-  });
-
   test("TS.MADD is divided, and skipped samples and rules are left out", async () => {
     const obstacles = new Obstacles(["modules"]);
     const target = await open(sets.port, { obstacles, match: new Glob(Buffer.from("k*")) });

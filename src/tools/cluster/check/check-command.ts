@@ -2,7 +2,7 @@
 import { type Command, InvalidArgumentError, Option } from "commander";
 import { sleep } from "../../../base/clock.ts";
 import { parseDuration } from "../../../base/text/duration.ts";
-import { durationText, listText } from "../../../base/text/figures.ts";
+import { durationText } from "../../../base/text/figures.ts";
 import { SupportBundle } from "../../bundle/support-bundle.ts";
 import {
   addConnectionOptions,
@@ -171,13 +171,12 @@ function headOf(
 }
 
 function verdictText(verdict: CheckVerdict, without: string | undefined, style: Style): string {
-  const { objections, untried, findings, picture } = verdict;
-  const old = `Too old to try their links, ZooKeeper's servers and the repository: ${listText(untried)}. Check those and their certificates yourself.`;
-  const lines = [...objections, ...tooOldLines(picture), ...(untried.length > 0 ? [old] : [])];
+  const { objections, findings, picture } = verdict;
+  const lines = [...objections, ...tooOldLines(picture)];
   return `${[headOf(verdict, without, style), ...lines.map(printable)].join("\n")}\n${findingsText(findings, style)}`;
 }
 
 /** The names stay as they are from release to release. */
-function verdictJson({ isPassed, picture, findings, objections, untried }: CheckVerdict) {
-  return { isPassed, isStandalone: picture.isStandalone, findings, objections, untried };
+function verdictJson({ isPassed, picture, findings, objections }: CheckVerdict) {
+  return { isPassed, isStandalone: picture.isStandalone, findings, objections };
 }

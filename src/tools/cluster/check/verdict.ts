@@ -6,13 +6,13 @@
  * The check passes only on fresh results: a node that has started or become a primary since the first picture has none.
  */
 import { type Clock, sleep } from "../../../base/clock.ts";
+import { isTooOld, tooOldText, UPGRADE_ADVICE } from "../../../base/oldest-peer.ts";
 import { domainName, domainOf } from "../../../base/placement/failure-domains.ts";
-import { knowsTrials } from "../../../base/record/formats.ts";
 import { findingsOf } from "../../../health/findings.ts";
 import { type Absence, changingSets, type Observation } from "../../../health/observation.ts";
 import { type Finding, shortSetId } from "../../../health/rule.ts";
 import { setsStoppedBy } from "../../../health/sparing.ts";
-import { decodeReply, isUnknownCommand, mapOf } from "../../client/reply-value.ts";
+import { decodeReply, mapOf } from "../../client/reply-value.ts";
 import { formatAddress } from "../../client/resp-client.ts";
 import { ToolError } from "../../tool-error.ts";
 import { isNode } from "../cluster-names.ts";
@@ -36,14 +36,11 @@ export interface CheckVerdict {
   readonly findings: readonly Finding[];
   /** Reasons to fail that only this check knows: a trial without a result, a change of a primary, or a set that needs the machine of `--without`. */
   readonly objections: readonly string[];
-  /** The addresses of nodes that are too old for trials. Only their INFO counts. */
-  readonly untried: readonly string[];
 }
 
 /** The cluster has listed its machines, and that of `--without` is not among them. */
 export class UnknownMachineError extends ToolError {}
 
-const isTooOld = ({ info }: AskedNode) => !knowsTrials(info.get("dkv_version") ?? "");
 const answering = (picture: ClusterPicture) =>
   askedNodes(picture).filter(({ info }) => info.size > 0);
 
@@ -54,10 +51,11 @@ function standingOf({ info }: AskedNode): string {
 
 /** Returns undefined if the node's INFO now has fresh results, or else why not. */
 async function runTrials(poller: ClusterPoller, node: AskedNode): Promise<string | undefined> {
+  const version = node.info.get("dkv_version") ?? "";
+  if (isTooOld(version)) return `runs ${tooOldText(version)}. ${UPGRADE_ADVICE}`;
   try {
     const client = await poller.clientOf(node);
     const reply = decodeReply(await client.request(["TRIAL"], TRIAL_MS_MAX));
-    if (isUnknownCommand(reply) && isTooOld(node)) return undefined;
     if (reply instanceof Error)
       return `refuses TRIAL: ${reply.message}. The check needs that command, and a user with +trial`;
     const open = [...mapOf(reply)].filter(([, outcome]) => outcome !== "done");
@@ -151,6 +149,5 @@ export async function judge(
     picture,
     findings,
     objections,
-    untried: nodes.filter(isTooOld).map(formatAddress),
   };
 }

@@ -27,7 +27,7 @@ import { RemoteValue, ValueChanged } from "../../remote/remote-value.ts";
 import { ToolError } from "../../tool-error.ts";
 import type { ImportRequest } from "../import-request.ts";
 import type { CommandSink } from "../rdb-copy.ts";
-import { checkLinks, checkNan, requireSeries, seriesCommands } from "../series-commands.ts";
+import { checkLinks, requireSeries, seriesCommands } from "../series-commands.ts";
 import type { TargetFacts } from "../target-facts.ts";
 import { temporaryKey } from "../value-commands.ts";
 import { beyond, bytesOfText, largeValueCommands, type PagedType } from "./large-values.ts";
@@ -164,7 +164,6 @@ export class KeyCopier {
 
   async #checkedShape(value: RemoteValue, { key, database }: KeyPlace): Promise<SeriesShape> {
     const { shape } = await describeSeries(value);
-    checkNan({ kind: "end", shape, last: undefined }, this.#facts);
     checkLinks({ key: bytesOfText(key), database }, shape, this.#facts, this.#request.obstacles);
     return shape;
   }
@@ -191,10 +190,6 @@ export class KeyCopier {
       if (value.type === "string") return true;
       // The type may have changed since it was asked for.
       if (value.type === "stream") this.streamDatabases.add(database);
-      if (value.type === "time series") {
-        for (const part of value.elements) checkNan(part, this.#facts);
-        return true;
-      }
       for (const _ of value.elements);
       return true;
     } catch (error) {

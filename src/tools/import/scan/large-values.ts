@@ -35,7 +35,7 @@ import {
   readElements,
 } from "../../remote/remote-vector-set.ts";
 import { documentCommands } from "../document-commands.ts";
-import { checkNan, seriesCommands } from "../series-commands.ts";
+import { seriesCommands } from "../series-commands.ts";
 import type { TargetFacts } from "../target-facts.ts";
 import { bitCommands, StreamOutline, valueCommands, vectorCommands } from "../value-commands.ts";
 
@@ -73,7 +73,7 @@ async function* commandsOf(
   if (type === BLOOM_TYPE) return yield* filterCommands(value, name);
   if (type === CUCKOO_TYPE) return yield* cuckooCommands(value, name);
   if (isSketchType(type)) return yield* dumpedCommands(value, name);
-  if (type === SERIES_TYPE) return yield* sampleCommands(value, name, facts);
+  if (type === SERIES_TYPE) return yield* sampleCommands(value, name);
   if (type === VECTOR_SET_TYPE) return yield* vectorSetCommands(value, name);
   const { pageLength } = await value.size(type);
   if (type === "stream") yield* streamCommands(value, name, pageLength, facts.valueBytesMax);
@@ -148,18 +148,11 @@ async function* vectorSetCommands(value: RemoteValue, name: Buffer): AsyncGenera
 }
 
 /** Copies the samples up to the newest one at the start. */
-async function* sampleCommands(
-  value: RemoteValue,
-  name: Buffer,
-  facts: TargetFacts,
-): AsyncGenerator<Words> {
+async function* sampleCommands(value: RemoteValue, name: Buffer): AsyncGenerator<Words> {
   const { shape, lastTime } = await describeSeries(value);
   yield* seriesCommands(name, [startOf(shape)]);
-  for await (const page of samplePages(value, lastTime)) {
-    const part = { kind: "samples", ...page } as const;
-    checkNan(part, facts);
-    yield* seriesCommands(name, [part]);
-  }
+  for await (const page of samplePages(value, lastTime))
+    yield* seriesCommands(name, [{ kind: "samples", ...page }]);
   yield* seriesCommands(name, [{ kind: "end", shape, last: undefined }]);
 }
 
