@@ -7,7 +7,7 @@ import { StartupError } from "../../src/base/errors.ts";
 import { ALL_NAMES, lookUp } from "../../src/config/catalogue.ts";
 import { Config } from "../../src/config/config.ts";
 import { DIRECTIVE_NAMES, DIRECTIVES } from "../../src/config/directives.ts";
-import { firstSecretIn } from "../../src/config/mistakes/misplaced-secrets.ts";
+import { firstSecretIn, looksLikePath } from "../../src/config/mistakes/misplaced-secrets.ts";
 import { plannedLine } from "../../src/config/sources.ts";
 import { toVariable } from "../../src/config/variables.ts";
 import { readConfiguredUsers } from "../../src/execution/access/configured-users.ts";
@@ -160,3 +160,10 @@ test("firstSecretIn finds each way to give a secret on a command line", () => {
   expect(firstSecretIn(["--requirepass x"])).toBe(0);
   expect(firstSecretIn(["/etc/dkv.conf", "--appendonly", "yes", "--dir", "/a"])).toBe(-1);
 });
+
+test.each(["requirepass=troubador.key", "app:troubador@db/dkv.conf", "/tmp/\ntroubador"])(
+  "looksLikePath refuses %j, which is shaped like a path but holds a secret",
+  (text) => {
+    expect(looksLikePath(text)).toBe(false);
+  },
+);
