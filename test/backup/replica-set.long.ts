@@ -126,7 +126,7 @@ test(
     plain.signal("SIGTERM");
     await plain.exited();
     plain.launch(["--backup-to", ""]);
-    await plain.untilLogged("makes a backup, which stops if this node becomes the writer");
+    await plain.untilLogged("makes a backup, which stops if this node becomes the primary");
     await until("the role is handed over", async () => {
       await plain.ask("CLUSTER", "FAILOVER");
       return (await writerAmong(cluster.nodes)) === plain;

@@ -142,7 +142,7 @@ export class CheckpointReceiver {
       const transfer = this.#transfer;
       if (transfer?.from !== from || transfer.offer.id !== message.id) return;
       if (message.type === "chunk") this.#onChunk(transfer, message);
-      else if (message.type === "end") this.#interrupt(transfer, "the writer has it no longer");
+      else if (message.type === "end") this.#interrupt(transfer, "the primary has it no longer");
     } catch (error) {
       this.#onError(error as Error);
     }
@@ -359,7 +359,7 @@ export class CheckpointReceiver {
       const nowMs = this.#options.clock.monotonicMs();
       if (transfer.window.isDone) this.#tellWaiting(transfer, nowMs);
       else if (nowMs - transfer.heardMs >= SILENCE_MS)
-        this.#interrupt(transfer, "the writer sends nothing");
+        this.#interrupt(transfer, "the primary sends nothing");
       else this.#ask(transfer);
     } catch (error) {
       this.#onError(error as Error);

@@ -30,9 +30,9 @@ const SETTLE_MS = 6000;
 const REFUSAL = new Uint8Array(1);
 const FAILURES = {
   unanswered: "no other member has given its records. Start or upgrade the other members",
-  "too-large": "too much of it is damaged. This node needs a copy from a sound writer",
+  "too-large": "too much of it is damaged. This node needs a copy from a sound primary",
   unflushed:
-    "this node cannot flush the writes that the other members have. It needs a copy from a sound writer",
+    "this node cannot flush the writes that the other members have. It needs a copy from a sound primary",
   failed: "it could not be written again. Check this node's disk and its free space",
 };
 

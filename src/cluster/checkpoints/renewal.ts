@@ -29,7 +29,7 @@ const LEAVING_MS_MAX = 60_000;
 /** A frame that stays uncommitted for so long may be waiting for this node. */
 const COMMIT_MS_MAX = 1000;
 const WANTS =
-  "this node's data is corrupt: it asks the writer for a copy. If no member is sound, restore a backup";
+  "this node's data is corrupt: it asks the primary for a copy. If no member is sound, restore a backup";
 
 export interface RenewalOptions {
   readonly clock: Clock;

@@ -229,7 +229,7 @@ const replicaSetSchema = z
     if (set.members.length < set.writeQuorum) refuse("members", "fewer than the write quorum");
     if (set.writer !== null && !members.has(set.writer)) refuse("writer", "not a member");
     if (set.writer === null && set.phase === "ACTIVE") refuse("writer", "none, but ACTIVE");
-    if ((set.writer === null) !== (set.claim === null)) refuse("claim", "goes with the writer");
+    if ((set.writer === null) !== (set.claim === null)) refuse("claim", "goes with the primary");
   });
 
 const slotMoveSchema = z

@@ -22,9 +22,9 @@ const NOTICE_MS = 1000;
 const SILENT_PERIODS = 10;
 
 const WRITER_WITHOUT =
-  "the writer of this replica set makes no backup, so this node keeps its log, up to backup-log-max: give all nodes the same backup-to";
+  "the primary of this replica set makes no backup, so this node keeps its log, up to backup-log-max: give all nodes the same backup-to";
 const NODE_WITHOUT =
-  "the writer of this replica set makes a backup, which stops if this node becomes the writer: give all nodes the same backup-to";
+  "the primary of this replica set makes a backup, which stops if this node becomes the primary: give all nodes the same backup-to";
 
 /** The time in which this node is its set's writer. */
 export interface ArchivedTerm {

@@ -297,7 +297,7 @@ test("A node gives up a writer that sends nothing, and what had come goes when i
   pair.until("some is here", () => (pair.b.status.receiving?.doneBytes ?? 0) > 2 * CHUNK_BYTES);
   pair.isCut = true;
   pair.until("given up", () => pair.b.status.receiving === undefined);
-  expect(pair.hasLogged("a checkpoint is interrupted: the writer sends nothing")).toBe(true);
+  expect(pair.hasLogged("a checkpoint is interrupted: the primary sends nothing")).toBe(true);
   pair.pass(1000);
   expect(pair.b.status.stagedBytes).toBeGreaterThan(0);
   pair.lagMs = 0;
