@@ -112,3 +112,23 @@ test(
   },
   TIMEOUT_MS,
 );
+
+test(
+  "A node lists none of the keys that follow the left slots at their new owner",
+  () => {
+    const listing = new Listing();
+    const { stage } = listing;
+    const writers = stage.nodes.up.filter(({ member }) => member?.isServing === true);
+    const source = writers.find((each) => each.isOpen(0))!;
+    const link = listing.connect(source);
+    const own = listing.scan(link);
+    const { end } = source.node.topology.value.runs[0]!;
+    const start = slotOfName(own.at(-1)!, stage.swarm.slotHash);
+    const { setId } = writers.find((each) => each !== source)!;
+    void source.node.moveRequests.move([{ start, end }], setId!, false);
+    stage.until(() => source.node.topology.value.ownerOf(start)?.id === setId, "the slots move");
+    stage.pass(1000);
+    expect([listing.scan(link), listing.keys(link)]).toEqual([own, own]);
+  },
+  TIMEOUT_MS,
+);

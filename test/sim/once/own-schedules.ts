@@ -202,20 +202,18 @@ function popIsInDoubt(stage: Stage, fate: Fate): void {
   if (left!.value !== 0) throw new Error(`${left!.value} jobs are left`);
 }
 
-/** Each list of requests has a transaction that is lost, and must not run again. */
+/** Each list of requests has a transaction that is lost, and must not run again. The last one has a watch. */
 function transactionStaysLost(stage: Stage): void {
-  const transaction = (key: string, ...more: Command[]) => [
-    ...[["MULTI"], ["INCR", key]],
-    ...[...more, ["EXEC"]],
-  ];
+  const transaction = (key: string): Command[] => [["MULTI"], ["INCR", key], ["EXEC"]];
   for (const requestsOf of [
     (key: string) => [["INCR", key], ...transaction(key)],
     (key: string) => [...transaction(key), ["GET", key]],
-    (key: string) => [["WATCH", key], ...transaction(key)],
+    transaction,
   ]) {
     const scene = atWriter(stage);
     const { count } = scene.book.keys;
     const [before] = stage.ask(scene.link, [["GET", count]]);
+    if (requestsOf === transaction) stage.ask(scene.link, [["WATCH", count]]);
     const exchange = stage.send(scene.link, requestsOf(count));
     scene.stopAt("lost");
     scene.awaitSuccessor(false);
@@ -282,6 +280,45 @@ function messageOutlastsStall(stage: Stage): void {
   if (firstMessage() !== "news") throw new Error("the message of an answered write is lost");
 }
 
+/** The client sends a message when its node has stepped down, and does not know the outcome of its transaction yet. */
+function commandArrivesInDoubt(stage: Stage, fate: Fate): void {
+  const scene = atWriter(stage);
+  const { writer, link } = scene;
+  const { count } = scene.book.keys;
+  const firstMessage = listen(stage, writer, count);
+  stage.ask(link, [["MULTI"], ["INCR", count]]);
+  stage.send(link, [["EXEC"]]);
+  scene.stopAt(fate);
+  stage.isolate(writer);
+  scene.awaitSuccessor(fate === "copied");
+  stage.until(() => writer.member!.role !== "writer", "the writer steps down");
+  stage.pass(200);
+  // The empty request makes room for the reply to EXEC.
+  const exchange = stage.send(link, [[], ["PUBLISH", count, "next"]]);
+  stage.pass(200);
+  stage.heal();
+  const [exec, publish] = stage.repliesOf(exchange);
+  expectOutcome(exec!, fate);
+  allDone([publish!]);
+  if (firstMessage() !== "next") throw new Error("a message that was sent in doubt is lost");
+}
+
+/** Only the end of its connection can tell the client of a loss. */
+function writeHasNoReply(stage: Stage, fate: Fate): void {
+  const scene = atWriter(stage);
+  const [link] = stage.connect(scene.writer, 1, false);
+  stage.send(link!, [
+    ["CLIENT", "REPLY", "OFF"],
+    ["INCR", scene.book.keys.count],
+  ]);
+  scene.stopAt(fate);
+  stage.isolate(scene.writer);
+  scene.awaitSuccessor(fate === "copied");
+  stage.heal();
+  if (link!.isOpen !== (fate === "copied"))
+    throw new Error(`the connection of a ${fate} write is ${link!.isOpen ? "open" : "closed"}`);
+}
+
 function partitionLasts(stage: Stage): void {
   const scene = atWriter(stage);
   scene.send(["append", "incr"]);
@@ -323,6 +360,8 @@ export const OWN_SCHEDULES: Readonly<Record<string, Schedule>> = {
   ...atMoments("it has served BRPOP", popIsInDoubt, FATES),
   "a lost transaction is not alone, or has a watch": { play: transactionStaysLost },
   ...atMoments("a message follows the write", messageFollowsWrite, FATES),
+  ...atMoments("the next command arrives in doubt", commandArrivesInDoubt, FATES),
+  ...atMoments("the write has no reply", writeHasNoReply, FATES),
   "a message waits through a stall": { play: messageOutlastsStall },
   "its partition outlasts the time limit": { play: partitionLasts },
   "a lost transaction has changed its connection": { play: selectOutlastsWrite },

@@ -1,0 +1,26 @@
+/** A writer is told that its open frames are lost. The store keeps them, so only the reply shows whether a command has run again. */
+import { expect, test } from "bun:test";
+import { LARGE_ARGUMENT_BYTES } from "../../../src/resp/request.ts";
+import { until } from "../../cluster/transport/transport-support.ts";
+import { holdCommits, PubsubFixture } from "../pubsub/pubsub-fixture.ts";
+
+const lab = new PubsubFixture();
+
+test.each([
+  [1000, /^OK$/],
+  [100_000, /^-TRYAGAIN /],
+  [LARGE_ARGUMENT_BYTES + 1, /^-TRYAGAIN /],
+])("a lost transaction with a value of %d bytes answers %s", async (bytes, expected) => {
+  const { server, store } = lab.writer;
+  const client = await lab.connect(lab.writer);
+  await client.ask("MULTI", `SET ${lab.here} ${"x".repeat(bytes)}`);
+  const commit = holdCommits(lab.writer);
+  client.send("EXEC");
+  const waiting = () => [...server.clientSessions].find(({ awaitsOutcome }) => awaitsOutcome);
+  await until("the transaction", () => waiting() !== undefined);
+  await server.suspend();
+  waiting()!.endDoubt(0);
+  commit();
+  server.resume(store);
+  expect(await client.reply()).toMatch(expected);
+});
