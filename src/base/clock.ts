@@ -41,11 +41,6 @@ export function dateAt(wallMs: number): Date {
   return new Date(wallMs);
 }
 
-/** Returns the time as HTTP writes it: `Sun, 06 Nov 1994 08:49:37 GMT`. */
-export function httpDate(wallMs: number): string {
-  return new Date(wallMs).toUTCString();
-}
-
 export function sleep(clock: Clock, delayMs: number): Promise<void> {
   return new Promise((resolve) => clock.after(delayMs, resolve));
 }

@@ -35,7 +35,7 @@ import { GUARD_HEADERS, refuseOtherSite } from "./other-sites.ts";
 import { whyNotReady } from "./readiness.ts";
 import { whyValuesAreOff } from "./switches.ts";
 import { errorResponse, STOPPING, textResponse } from "./text-response.ts";
-import type { Caller } from "./wire/http-connection.ts";
+import type { Caller } from "./wire/exchange.ts";
 import { HttpListener } from "./wire/http-listener.ts";
 
 /** The HTTP port's decisions about one request. */

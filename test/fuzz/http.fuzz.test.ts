@@ -17,7 +17,7 @@ const STEPS_MAX = 100_000;
 
 /** The route answers DELETE before its body, and streams its answer to PUT. */
 const METHODS = ["GET", "PUT", "POST", "DELETE"];
-const FIELDS = ["Accept: */*", "x-a:", "Expect: 100-continue", "Cookie:\t\xe9\x7f ", "TE: a"];
+const FIELDS = ["Accept: */*", "x-a:", "Expect: 100-continue", "Cookie:\t\xe9 ", "TE: a"];
 const BODIES = ["", "a", "\r\n\r\n", "\n\n", "GET /inner HTTP/1.1\r\nHost: a\r\n\r\n", "\0\xff"];
 const DAMAGE = [
   ...["\r", "\n", "\r\n", "\r\n\r\n", " ", "\0", ":", "%", "/../", "//", "?", "http://a", "9"],
@@ -36,7 +36,8 @@ function randomRequest(random: Random): [request: string, answer: string] {
   const body = pick(random, BODIES).repeat(random(20) === 0 ? 10_000 : 1);
   const fields = ["Host: a", ...FIELDS.filter(() => random(3) === 0)];
   if (body !== "" || random(2) === 0) fields.push(`content-LENGTH: ${body.length}`);
-  const head = [`${method} ${path} HTTP/1.1`, ...fields].join("\r\n");
+  const encoded = path.replace(/[\x7f-\xff]/g, (byte) => `%${byte.charCodeAt(0).toString(16)}`);
+  const head = [`${method} ${encoded} HTTP/1.1`, ...fields].join("\r\n");
   const read = method.startsWith("P") ? body : "";
   return [`${pick(random, ["", "\r\n"])}${head}\r\n\r\n${body}`, `200 ${method} ${path} ${read}`];
 }
@@ -67,7 +68,8 @@ function answersOf(output: string): string[] {
     at = head.lastIndex + Number(/^content-length: (\d+)/m.exec(fields!)?.[1] ?? 0);
     expect(at).toBeLessThanOrEqual(output.length);
     if (status === "200") answers.push(`200 ${output.slice(head.lastIndex, at)}`);
-    else if (status !== "100") answers.push(status!);
+    // A head that is both too long and malformed gets either status, by the cut.
+    else if (status !== "100") answers.push(status === "431" ? "400" : status!);
   }
   return answers;
 }
@@ -88,6 +90,7 @@ async function converse(text: string, share: (bytes: number) => number): Promise
     pause: () => Object.assign(state, { isPaused: true }),
     resume: () => Object.assign(state, { isPaused: false }),
     shutdown: () => undefined,
+    close: () => undefined,
     terminate: () => errors.push(new Error("the connection was reset")),
   };
   const connection = new HttpConnection(socket as unknown as Socket<unknown>, {

@@ -19,13 +19,13 @@ function send(method: string, path: string, host = "Host: localhost\r\n"): Promi
 
 test.each([
   ["a\\b//c\\d", "a\\b//c\\d"],
-  ["caf\xe9", "caf\xe9"],
+  ["caf%E9", "caf\xe9"],
   ["a#b", "a#b"],
   ["%EF%BF%BD", "\xef\xbf\xbd"],
   ["a/../b", "b"],
   ["a%5Cb/c%5cd", "a\\b/c\\d"],
   ["a%255Cb", "a%5Cb"],
-  ["caf\xc3\xa9", "caf\xc3\xa9"],
+  ["caf%C3%A9", "caf\xc3\xa9"],
   ["%ef%bf%bd", "\xef\xbf\xbd"],
   ["a//b/", "a//b/"],
   ["a%2F..%2Fb", "a/../b"],
@@ -34,6 +34,12 @@ test.each([
   await server.ask("FLUSHALL");
   expect(await send("PUT", path)).toStartWith("HTTP/1.1 204");
   expect(await server.ask("GET", key)).toBe("x");
+});
+
+test.each(["caf\xe9", "caf\xc3\xa9"])("the path %j is refused, and writes no key", async (path) => {
+  await server.ask("FLUSHALL");
+  expect(await send("PUT", path)).toMatch(/^HTTP\/1.1 400 .*percent-encoded/s);
+  expect(await server.ask("KEYS", "*")).toEqual([]);
 });
 
 test("a key with U+FFFD is read in the spelling of encodeURIComponent", async () => {

@@ -3,8 +3,8 @@
  * room for a new one, the connection that has waited longest for a request is closed, so idle connections cannot keep a probe
  * out. If all are answering, the new one is closed.
  *
- * Why not Bun.serve: it accepts without a limit, and reports no connection before its first request. The server of node:http does
- * report them, but refuses paths in UTF-8, and takes over three times the CPU for a request.
+ * node:http gets each connection from here and does not listen itself, so that TLS and a new certificate work as on the other ports.
+ * Why not Bun.serve: it accepts without a limit, and reports no connection before its first request.
  */
 import type { Socket, TCPSocketListener } from "bun";
 import type { Clock, Timer } from "../../base/clock.ts";
@@ -12,7 +12,8 @@ import type { Logger } from "../../base/logger.ts";
 import type { TlsCredentials } from "../../base/net/tls-credentials.ts";
 import { type OpenSocket, RenewedListener } from "../../base/net/tls-listening.ts";
 import { listenOnAll, type TcpPlace } from "../../server/ports/network.ts";
-import { HttpConnection, type HttpConnectionHost, type HttpRoutes } from "./http-connection.ts";
+import type { HttpRoutes } from "./exchange.ts";
+import { HttpConnection, type HttpConnectionHost } from "./http-connection.ts";
 
 /** A connection without traffic is closed after this time. A forwarded command takes less. */
 export const IDLE_MS = 60_000;
@@ -71,7 +72,7 @@ export class HttpListener implements HttpConnectionHost {
   /** Ends all connections. */
   stop(): void {
     for (const listener of this.#listeners) listener.stop(false);
-    for (const connection of [...this.#connections]) connection.end();
+    for (const connection of [...this.#connections]) connection.destroy();
   }
 
   onAnswering(connection: HttpConnection, isAnswering: boolean): void {
@@ -99,7 +100,7 @@ export class HttpListener implements HttpConnectionHost {
         ...(credentials && { handshake: () => undefined }),
         data: (socket, chunk) => socket.data?.onData(chunk),
         drain: (socket) => socket.data?.onDrain(),
-        close: (socket) => socket.data?.onClose(),
+        close: (socket) => void socket.data?.destroy(),
         error: () => undefined,
       },
     });
@@ -114,7 +115,7 @@ export class HttpListener implements HttpConnectionHost {
         return;
       }
       // A reset would discard the end of its last answer, which a slow reader may not have yet.
-      oldest.end();
+      oldest.destroy();
     }
     socket.setNoDelay(true);
     const connection = new HttpConnection(socket, this);
@@ -127,7 +128,7 @@ export class HttpListener implements HttpConnectionHost {
   #closeSilent(): void {
     const sinceMs = this.clock.monotonicMs() - IDLE_MS;
     for (const connection of this.#connections)
-      if (connection.activeAtMs <= sinceMs) connection.end();
+      if (connection.activeAtMs <= sinceMs) connection.destroy();
   }
 
   #logFull(): void {

@@ -6,7 +6,8 @@ import * as tls from "node:tls";
 import { TlsSetup } from "../../../src/app/node/tls-setup.ts";
 import { createLogger } from "../../../src/base/logger.ts";
 import { Config } from "../../../src/config/config.ts";
-import { HEAD_BYTES_MAX, type HttpRoutes } from "../../../src/http/wire/http-connection.ts";
+import type { HttpRoutes } from "../../../src/http/wire/exchange.ts";
+import { HEAD_BYTES_MAX } from "../../../src/http/wire/http-connection.ts";
 import { HttpListener, IDLE_MS } from "../../../src/http/wire/http-listener.ts";
 import { serverFlags, testCertificates } from "../../support/certificates.ts";
 import { until } from "../../support/dkv-cluster.ts";
@@ -86,7 +87,7 @@ describe("a request", () => {
 
   test("reaches the routes with its own method, also a rare one such as PROPFIND", async () => {
     listen((_, request) => new Response(null, { status: 204, headers: { seen: request.method } }));
-    const methods = [...METHODS, "MKADDRESSBOOK"];
+    const methods = METHODS.filter((method) => method !== "CONNECT");
     const heads = methods.map((method) => `${method} /a HTTP/1.1\r\nHost: a\r\n\r\n`);
     const visitor = new Visitor(`${heads.join("")}GET / HTTP/1.0\r\n\r\n`);
     await visitor.closed;
@@ -109,16 +110,68 @@ describe("a request", () => {
     ["a folded line", put("X: a\r\n b"), "400"],
     ["a bare LF", put("X: a\nContent-Length: 1"), "400"],
     ["no Host", "GET / HTTP/1.1\r\n\r\n", "400"],
-    ["an unknown method", "BREW / HTTP/1.1\r\nHost: a\r\n\r\n", "501"],
+    ["an unknown method", "BREW / HTTP/1.1\r\nHost: a\r\n\r\n", "400"],
+    ["the method CONNECT", "CONNECT a:1 HTTP/1.1\r\nHost: a\r\n\r\n", "400"],
+    ["a path that is not percent-encoded", get("/caf\xc3\xa9"), "400"],
     ["a long head", get(`/${"a".repeat(HEAD_BYTES_MAX)}`), "431"],
     ["a body in chunks", put("Transfer-Encoding: chunked"), "200"],
     ["Connection: close", put("Connection: close"), "200"],
     ["HTTP/1.0", "GET / HTTP/1.0\r\n\r\n", "200"],
+    ["HTTP/1.0 and keep-alive", "GET / HTTP/1.0\r\nConnection: keep-alive\r\n\r\n", "200"],
   ])("with %s is the last of its connection", async (_, bytes, status) => {
-    listen();
+    const paths: string[] = [];
+    listen((path, ...rest) => {
+      paths.push(path);
+      return echo(path, ...rest);
+    });
     const visitor = new Visitor(bytes + get("/next"));
     await visitor.closed;
     expect(visitor.statuses).toEqual([status]);
+    expect(paths).not.toContain("/next");
+  });
+
+  test("of a pipeline runs after the answer before it, and so does a refusal", async () => {
+    const steps: string[] = [];
+    listen(async (path) => {
+      steps.push(`begin ${path}`);
+      await Bun.sleep(20);
+      steps.push(`end ${path}`);
+      return new Response(path);
+    });
+    const visitor = new Visitor(`${get("/1")}${get("/2")}nonsense\r\n`);
+    await visitor.closed;
+    expect(steps).toEqual(["begin /1", "end /1", "begin /2", "end /2"]);
+    expect(visitor.statuses).toEqual(["200", "200", "400"]);
+  });
+
+  test("reaches the routes with all its headers, also thousands and repeated ones", async () => {
+    listen((_, { headers }) => new Response(`<${headers.get("origin")} ${headers.get("host")}>`));
+    const visitor = new Visitor(put(`${"a: b\r\n".repeat(2500)}Host: b\r\nOrigin: c`));
+    await visitor.sees(">");
+    expect(visitor.text).toEndWith("<c a, b>");
+  });
+
+  test("that offers HTTP/2, as those of Java's client do, is answered in HTTP/1.1", async () => {
+    listen();
+    const offer = put("Connection: Upgrade\r\nUpgrade: h2c\r\nContent-Length: 5");
+    const whole = new Visitor(`${offer}hello${get("/next")}`);
+    const split = new Visitor(`${offer}he`);
+    await whole.closed;
+    split.socket.write("llo");
+    await split.closed;
+    for (const { text } of [whole, split]) expect(text.match(/<.*?>/g)).toEqual(["</a hello>"]);
+  });
+
+  test("that does not end keeps a long pipeline behind it in the socket", async () => {
+    const begun = Promise.withResolvers<void>();
+    listen(() => new Promise(() => begun.resolve()));
+    const visitor = new Visitor(get("/").repeat(2 ** 20));
+    const before = process.memoryUsage().heapUsed;
+    await begun.promise;
+    for (let turn = 0; turn < 100; turn++) await Bun.sleep(1);
+    expect(process.memoryUsage().heapUsed - before).toBeLessThan(2 ** 25);
+    expect(visitor.socket.writableLength).toBeGreaterThan(0);
+    visitor.socket.destroy();
   });
 
   test.each([
