@@ -1,7 +1,7 @@
 # A dkv node: the pinned Bun, the packages that running needs, src/. Everything else it needs is in /data, which belongs to
 # uid 999; the root may be read-only. PID 1 is Bun itself, so SIGTERM reaches it and a writer hands over before it ends.
 
-FROM node:26.15.1-bookworm-slim AS packages
+FROM node:26.15.1-trixie-slim AS packages
 WORKDIR /opt/dkv
 COPY package.json package-lock.json ./
 # Bun is one of them; its install script puts the program for this machine's processor in place.
@@ -9,7 +9,7 @@ RUN npm ci --omit=dev --no-audit --no-fund \
   && install -m 0755 "$(readlink -f node_modules/.bin/bun)" /usr/local/bin/bun \
   && rm -rf node_modules/bun node_modules/@oven node_modules/.bin
 
-FROM debian:12.11-slim
+FROM debian:13.8-slim
 # Files get mode 0600 and directories 0700 from the server, whatever the umask; a new volume takes this mode over.
 RUN groupadd --system --gid 999 dkv \
   && useradd --system --uid 999 --gid dkv --home-dir /data --shell /usr/sbin/nologin dkv \
@@ -24,7 +24,8 @@ RUN cd /usr/local/bin && chmod 0755 docker-entrypoint.sh \
   && for name in redis-server redis-cli redis-sentinel valkey-server valkey-cli valkey-sentinel; do ln -s docker-entrypoint.sh $name; done
 WORKDIR /opt/dkv
 # The first of DKV_VOLUMES is the default of `dir`, so a configuration file can choose another.
-ENV DKV_VOLUMES=/data DKV_IMAGE_VARIABLES=apply DKV_HTTP_PORT=8080 DKV_COMMAND="bun src/main.ts" BUN_RUNTIME_TRANSPILER_CACHE_PATH=0 BUN_GC_TIMER_DISABLE=1
+# Under a read-only root, /tmp is the place that deployments mount.
+ENV DKV_VOLUMES=/data TMPDIR=/tmp DKV_IMAGE_VARIABLES=apply DKV_HTTP_PORT=8080 DKV_COMMAND="bun src/main.ts" BUN_RUNTIME_TRANSPILER_CACHE_PATH=0 BUN_GC_TIMER_DISABLE=1
 USER 999:999
 VOLUME /data
 EXPOSE 6379 16379 8080

@@ -86,7 +86,7 @@ export class BaseImageMaker {
   async #makeDebian(name: string): Promise<void> {
     await this.#inDirectory(async (directory) => {
       const tree = join(directory, "tree");
-      await run(["debootstrap", "--variant=minbase", "bookworm", tree]);
+      await run(["debootstrap", "--variant=minbase", "trixie", tree]);
       const archive = join(directory, "tree.tar");
       await run(["tar", "--directory", tree, "--create", "--file", archive, "."]);
       await this.#engine.docker(["import", archive, name]);

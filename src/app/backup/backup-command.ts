@@ -273,7 +273,7 @@ function describeVerify(inner: Command, command: string): Command {
       `also restore the newest moment of each set into a temporary directory, and run ${command} check on it`,
       false,
     )
-    .option("--scratch <dir>", "the place for that directory (default: the system's)")
+    .option("--scratch <dir>", "the place for that directory (default: TMPDIR, or /var/tmp)")
     .addOption(
       new Option(
         "--remove-damaged",
@@ -293,7 +293,7 @@ function describeVerify(inner: Command, command: string): Command {
         ["0 whole", "1 damaged, or it cannot be restored", "2 cannot verify"],
         [
           `${command} backup verify /mnt/backup`,
-          `${command} backup verify s3://bucket/dkv --key-file backup.key --restore --scratch /var/tmp`,
+          `${command} backup verify s3://bucket/dkv --key-file backup.key --restore --scratch /mnt/spare`,
         ],
       ),
     );

@@ -1,11 +1,15 @@
 /** The operations on the real disk that temporary files need beside those of FileSystem. Failures are thrown as DiskError. */
 import * as fs from "node:fs";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { DiskError } from "../errors.ts";
 
-/** Makes a new directory for this user alone in `parent`, or in the system's place for such. Returns its path. */
-export function makeScratchDirectory(parent = tmpdir()): string {
+/** Returns the default place for temporary files that may be large. /tmp may be memory, as on Debian 13. */
+export function scratchPlace(environment = process.env): string {
+  return environment["TMPDIR"] || "/var/tmp";
+}
+
+/** Makes a new directory for this user alone in `parent`. Returns its path. */
+export function makeScratchDirectory(parent = scratchPlace()): string {
   try {
     return fs.mkdtempSync(join(parent, "dkv-scratch-"));
   } catch (cause) {

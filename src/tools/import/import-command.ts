@@ -1,8 +1,8 @@
 /** `import`: its command line, the choice of the way, the report and the exit status. */
 
-import { tmpdir } from "node:os";
 import { resolve } from "node:path";
 import { Command, InvalidArgumentError, Option } from "commander";
+import { scratchPlace } from "../../base/disk/scratch-files.ts";
 import { OBSTACLE_KINDS } from "../../base/obstacle-kinds.ts";
 import { Glob } from "../../base/text/glob.ts";
 import {
@@ -106,7 +106,7 @@ export function importCommand(
     )
     .option(
       "--spool-dir <dir>",
-      "room for a server's copy and its writes meanwhile; default: the temporary directory",
+      "room for a server's copy and its writes meanwhile; default: TMPDIR, or /var/tmp",
     )
     .option("--scan", "read the source with SCAN and DUMP, where it forbids PSYNC")
     .option(
@@ -182,7 +182,10 @@ function chooseWay(
       importByScan(server, { match: flags.match ?? "", rate: flags.rate }, request);
   if (flags.rate !== undefined)
     throw new ToolError("--rate needs --scan", { hint: "Leave it out." });
-  const own = { match: flags.match ?? "", spoolDirectory: resolve(flags.spoolDir ?? tmpdir()) };
+  const own = {
+    match: flags.match ?? "",
+    spoolDirectory: resolve(flags.spoolDir ?? scratchPlace()),
+  };
   return (request) => importFromServer(server, own, request);
 }
 

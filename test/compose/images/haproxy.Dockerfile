@@ -1,5 +1,5 @@
 # Debian's HAProxy, which gets the name of the official image where no image registry is reached.
-FROM debian:12.11-slim
+FROM debian:13.8-slim
 RUN apt-get update -qq \
   && DEBIAN_FRONTEND=noninteractive apt-get install -qq -y --no-install-recommends haproxy \
   && install -d /usr/local/etc/haproxy

@@ -1,6 +1,6 @@
 # This machine's Node and npm, and the certificates that it trusts, under the official image's name where no image
 # registry is reached.
-FROM debian:12.11-slim
+FROM debian:13.8-slim
 RUN apt-get update -qq \
   && DEBIAN_FRONTEND=noninteractive apt-get install -qq -y --no-install-recommends libatomic1
 COPY node /usr/local/bin/node
