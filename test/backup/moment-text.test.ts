@@ -48,6 +48,8 @@ test.each([
   ["20261227", "is not a time"],
   ["202612271403", "is not a time"],
   ["2 months ago", "is not a time"],
+  ["a year ago", "is not a time"],
+  ["-1y", "is not a time"],
   ["99999 weeks ago", "is not a time"],
   ["-2h ago", "is not a time"],
   ["2h", "write '2h ago'"],

@@ -8,6 +8,7 @@
  *     before now            10 minutes ago   an hour ago   -2h   -1h30m   now
  *     Unix time             1798380185   @1798380185.25   1798380185250
  */
+import { parseDuration } from "../../base/text/duration.ts";
 
 export interface TypedMoment {
   readonly ms: number;
@@ -26,21 +27,12 @@ export class MomentError extends Error {
 }
 
 const EXAMPLES = "'2026-12-27 14:03', 2026-12-27T14:03:05Z, 'yesterday 14:00' or '10 minutes ago'";
-const UNITS: readonly (readonly [RegExp, number])[] = [
-  [/^(ms|milliseconds?)$/, 1],
-  [/^(s|secs?|seconds?)$/, 1000],
-  [/^(m|mins?|minutes?)$/, 60_000],
-  [/^(h|hrs?|hours?)$/, 3_600_000],
-  [/^(d|days?)$/, 86_400_000],
-  [/^(w|weeks?)$/, 604_800_000],
-];
 const MONTHS =
   "january february march april may june july august september october november december".split(
     " ",
   );
 const WEEKDAYS = "monday tuesday wednesday thursday friday saturday sunday".split(" ");
 
-const AMOUNT = /(\d+(?:\.\d+)?|an? ) ?([a-z]+)(?:,? (?:and )?)?/gy;
 const TIME = String.raw`(?<hour>\d\d?)(?::(?<minute>\d\d)(?::(?<second>\d\d)(?:[.,](?<fraction>\d{1,9}))?)?)?(?: ?(?<half>[ap]m)(?![a-z]))?`;
 const ZONE = String.raw`(?: ?(?<zone>[+-]\d\d?(?::?\d\d)?|[a-z][\w/+:-]*))?`;
 const WEEKDAY = "(?:(?<weekday>[a-z]+),? )?";
@@ -102,16 +94,10 @@ function msBefore(text: string, nowMs: number): number | undefined {
   return ms === undefined || ms > nowMs ? undefined : nowMs - ms;
 }
 
+/** Months and years are refused, since their lengths vary. */
 function durationMs(text: string): number | undefined {
-  let ms = 0;
-  let length = 0;
-  for (const [whole, amount, unit] of text.matchAll(AMOUNT)) {
-    const unitMs = UNITS.find(([pattern]) => pattern.test(unit!))?.[1];
-    if (unitMs === undefined) return undefined;
-    ms += (amount!.startsWith("a") ? 1 : Number(amount)) * unitMs;
-    length += whole.length;
-  }
-  return length > 0 && length === text.length ? Math.round(ms) : undefined;
+  if (/[\d ](?:mo|y)/.test(text)) return undefined;
+  return parseDuration(text.replace(/\ban? /g, "1 ").replace(/,? and |, /g, " "));
 }
 
 /** Says why a text of no known form is refused. */
