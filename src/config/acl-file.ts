@@ -1,9 +1,10 @@
 /**
- * The file of `aclfile`, in Redis's format: a line `user NAME RULE …` for each user. Words are bytes, and are never quoted.
- * Unlike in Redis 7.0, a line may be a comment, and the file may have a byte order mark or be UTF-16.
+ * The file of `aclfile`, in Redis's format: a line `user NAME RULE …` for each user. Words are never quoted.
+ * Unlike in Redis 7.0, a line may be a comment, and the file may have a byte order mark or be UTF-16, and its rules have to be text.
  */
-import { readFileSync, statSync } from "node:fs";
-import { linesOf, utf8BytesOf } from "../base/disk/text-file.ts";
+import { statSync } from "node:fs";
+import { toBytes } from "../base/bytes/byte-text.ts";
+import { isText, linesOf, readTextFile } from "../base/disk/text-file.ts";
 import { replaceFile } from "./rewrite.ts";
 
 const FILE_BYTES_MAX = 16 * 1024 * 1024;
@@ -11,6 +12,7 @@ const FILE_BYTES_MAX = 16 * 1024 * 1024;
 export interface AclLine {
   /** For messages: `/etc/users.acl:12`. */
   readonly place: string;
+  readonly isText: boolean;
   /** One character per byte. */
   readonly words: readonly string[];
 }
@@ -19,10 +21,13 @@ export interface AclLine {
 export function readAclFile(file: string): AclLine[] {
   if (statSync(file).size > FILE_BYTES_MAX)
     throw new Error(`it has more than ${FILE_BYTES_MAX} bytes`);
-  return linesOf(utf8BytesOf(readFileSync(file)).toString("latin1"))
+  return linesOf(readTextFile(file))
     .map((line, index) => ({
       place: `${file}:${index + 1}`,
-      words: line.split(/[ \t]+/).filter((word) => word !== ""),
+      isText: isText(line),
+      words: toBytes(line)
+        .split(/[ \t]+/)
+        .filter((word) => word !== ""),
     }))
     .filter(({ words }) => words.length > 0 && !words[0]!.startsWith("#"));
 }

@@ -155,7 +155,7 @@ and from the command line, in this order; the last value counts.
 
 - **File**: one directive per line, \`#\` starts a comment line, values with spaces are quoted: \`"…"\` with the escapes
   \`\\n \\r \\t \\b \\a \\xHH \\" \\\\\`, or \`'…'\` with \`\\'\` only. \`include other.conf\` is relative to the file that has it and may
-  contain \`*\` and \`?\`. UTF-8, UTF-16 and Windows-1252 are read, with any line ends.
+  contain \`*\` and \`?\`. Files are UTF-8, or UTF-16 with a byte order mark, with any line ends. A value in another encoding is an error.
 - **Environment**: \`DKV_\` and the name in capitals, dashes as underscores. A secret may also come from the file that
   \`DKV_<NAME>_FILE\` names; line breaks at its end are dropped.
 - **An empty variable** counts as unset. But it ends the start if it would leave out a password, \`aclfile\`, \`zookeeper-auth\` or \`backup-key-file\`,

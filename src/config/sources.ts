@@ -6,9 +6,10 @@
  *
  * Any word may be a misplaced password. So an error repeats only the names that dkv knows, and says where the mistake is.
  */
+import { isUtf8 } from "node:buffer";
 import * as fs from "node:fs";
 import * as path from "node:path";
-import { linesOf, readTextFile } from "../base/disk/text-file.ts";
+import { isText, linesOf, NOT_TEXT, readTextFile } from "../base/disk/text-file.ts";
 import { StartupError } from "../base/errors.ts";
 import { INCLUDE, lookUp, nearestName, RENAME_COMMAND, USER } from "./catalogue.ts";
 import { isIgnoredName } from "./ignored-directives.ts";
@@ -19,7 +20,7 @@ import {
   looksLikePath,
   namesSecretAmong,
 } from "./mistakes/misplaced-secrets.ts";
-import { quoteArgument, splitArguments } from "./quoting.ts";
+import { quoteArgument, splitArgumentBytes, splitArguments } from "./quoting.ts";
 import { REPLACED_PROGRAMS, UNSUPPORTED } from "./redis-directives.ts";
 
 export interface Assignment {
@@ -39,6 +40,7 @@ export interface Assignment {
 export const STDIN = "-";
 const INCLUDE_DEPTH_MAX = 16;
 const STDIN_DESCRIPTOR = 0;
+const ESCAPES_NOT_TEXT = "The bytes of these \\x escapes are not UTF-8: give a value that is text";
 
 /** Redis's layout of a fatal configuration error. */
 export function configurationError(place: string, line: string, reason: string): StartupError {
@@ -172,6 +174,9 @@ function readLines(
     const words = splitArguments(line);
     const [name = "", ...args] = words ?? line.split(/\s/, 1);
     const assignment = { name, args, place, source, isInFile: true };
+    if (!isText(line)) throw configurationError(place, displayLine(assignment), NOT_TEXT);
+    if (splitArgumentBytes(line)?.some((word) => !isUtf8(word)))
+      throw configurationError(place, displayLine(assignment), ESCAPES_NOT_TEXT);
     if (words !== undefined) return expand(assignment, stack, locate);
     const shown = `${displayLine(assignment)} …`;
     throw configurationError(place, shown, "Unbalanced quotes in configuration line");

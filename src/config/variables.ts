@@ -44,7 +44,8 @@ export function readSecret(variable: string, file: string): string {
   try {
     return readValueFile(file);
   } catch (cause) {
-    throw new StartupError(`${variable}: cannot read ${file}: ${reasonOf(cause)}`, { cause });
+    const failure = cause instanceof StartupError ? "" : `cannot read ${file}: `;
+    throw new StartupError(`${variable}: ${failure}${reasonOf(cause)}`, { cause });
   }
 }
 
@@ -67,7 +68,7 @@ function directiveOf(variable: string): string | undefined {
 function argumentsOf(variable: string, name: string, value: string): string[] {
   if (!VARIABLES.has(variable)) {
     const secret = readSecret(variable, value);
-    // Clients would get the password without it. Only nodes know the cluster's secret, which may be any bytes.
+    // Clients would get the password without it. Only nodes know the cluster's secret, which may be any text.
     if (secret !== secret.trim() && !name.startsWith("cluster-secret"))
       throw new StartupError(`the file of ${variable} begins or ends with white space: remove it`);
     return [secret];

@@ -142,7 +142,7 @@ describe("backupPlace", () => {
 
 test("a tool's options and the server's variables name the same place as the directives", () => {
   const file = path.join(directory, "credentials");
-  fs.writeFileSync(file, "id:secret\n");
+  fs.writeFileSync(file, "aws_access_key_id = id\naws_secret_access_key = secret\n");
   const line = `--key-file k.key --s3-endpoint http://127.0.0.1:1 --s3-credentials-file ${file}`;
   const flags = addRepositoryOptions(new Command()).parse(line.split(" "), { from: "user" }).opts();
   const place = repositoryPlace("s3://bucket/a/", flags, { DKV_BACKUP_S3_REGION: "r" });
@@ -167,11 +167,9 @@ describe("a credentials file", () => {
       `# keys\r${profile("profile backup", "ID ; mine").replaceAll("\n", "\r")}`,
     ],
     ["a shell's variables", `export AWS_ACCESS_KEY_ID="ID"\r\nAWS_SECRET_ACCESS_KEY='a/b+c=' \r\n`],
-    ["YAML", "accessKey: ID\nsecretKey: a/b+c=\n"],
     ["the console's CSV", "\ufeffAccess key ID,Secret access key\r\nID,a/b+c=\r\n"],
     ["a spreadsheet's CSV", 'User name;"Access key ID";Secret access key\nme;"ID";a/b+c=\n;;\n'],
-    ["JSON", '// keys\n{"AccessKey": {"AccessKeyId": "ID", "SecretAccessKey": "a\\/b+c="}}'],
-    ["the file of s3fs", "ID:a/b+c=\n"],
+    ["JSON", '{"AccessKey": {"AccessKeyId": "ID", "SecretAccessKey": "a\\/b+c="}}'],
     ["UTF-16", Buffer.from(`\ufeff${profile("default", "ID")}`, "utf16le")],
   ])("may be %s", (_, text) => {
     expect(parse(text)).toEqual(keys);
@@ -190,6 +188,16 @@ describe("a credentials file", () => {
     ["Access key ID,Secret access key\nX,a/b+c=\nY,a/b+c=", undefined, "several pairs"],
     ['{"SecretAccessKey": "a/b+c=', undefined, "not valid JSON"],
     [profile("default", "I D"), undefined, "a space"],
+    ["accessKey: ID\nsecretKey: a/b+c=\n", undefined, "is YAML, which dkv does not read"],
+    ["ID:a/b+c=\n", undefined, "is a file of s3fs"],
+    ["[s3]\naccess_key_id = ID\nsecret_access_key = a/b+c=", undefined, "is a file of rclone"],
+    ["[default]\naccess_key = ID\nsecret_key = a/b+c=", undefined, "is a file of s3cmd"],
+    [
+      Buffer.from(`# \xe4\n${profile("a", "ID")}`.replace("c=", "c=\xe4"), "latin1"),
+      undefined,
+      "f:4: This line is not text",
+    ],
+    [profile("a", "ID").replace("a/b+c=", "“a/b+c=”"), undefined, "a special character"],
   ])("is refused without a quote of it: %j", (text, wanted, message) => {
     expect(parse(text, wanted)).toContain(message);
     expect(parse(text, wanted)).not.toContain("a/b+c=");
@@ -209,4 +217,6 @@ test("a key file of two lines gives the same secret however it is saved", () => 
     fs.writeFileSync(file, saved);
     expect(readKeyFile(file)).toBe(first + second);
   }
+  fs.writeFileSync(file, `${first}\n${second}\xe4`, "latin1");
+  expect(() => readKeyFile(file)).toThrow(`${file}:2: This line is not text`);
 });

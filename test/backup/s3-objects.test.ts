@@ -287,7 +287,8 @@ describe("S3Objects before a mock", () => {
     mock.otherwise = STORED;
     const store = open([], { keys: { path: file, profile: undefined } });
     expect((await failureOf(store.put("a", DATA))).message).toContain("(ENOENT)");
-    for (const text of ["one:secret", "", "two:secret"]) {
+    const keysOf = (id: string) => `aws_access_key_id = ${id}\naws_secret_access_key = secret`;
+    for (const text of [keysOf("one"), "", keysOf("two")]) {
       fs.writeFileSync(file, text);
       await store.put("a", DATA);
     }

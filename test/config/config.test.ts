@@ -3,6 +3,7 @@ import { afterAll, describe, expect, test } from "bun:test";
 import * as fs from "node:fs";
 import * as os from "node:os";
 import * as path from "node:path";
+import { NOT_TEXT } from "../../src/base/disk/text-file.ts";
 import { StartupError } from "../../src/base/errors.ts";
 import { ALL_NAMES, lookUp } from "../../src/config/catalogue.ts";
 import { Config, whyNoReload } from "../../src/config/config.ts";
@@ -139,6 +140,28 @@ describe("Config.load", () => {
     ]);
     const secret = writeFile("\ufeffpass word\r\n");
     expect(load([], { DKV_REQUIREPASS_FILE: secret }).get("requirepass")).toBe("pass word");
+  });
+
+  test("refuses a value that is no text with file and line, shows none of it, and ignores a comment", () => {
+    const file = path.join(directory, "encoded.conf");
+    for (const [content, encoding, line] of [
+      ["# für\nrequirepass hüsh\n", "latin1", 2],
+      ["requirepass hush\n", "utf16le", 1],
+      ["# a comment\nrequirepass hush\n", "utf16le", 2],
+      ['port 1\nrequirepass "h\\xfcsh"\n', "utf8", 2],
+    ] as const) {
+      fs.writeFileSync(file, content, encoding);
+      const message = startupMessage([file]);
+      expect(message).toContain(`${file}:${line}\n`);
+      expect(message).toContain("UTF-8");
+      expect(message.replaceAll(file, "").replaceAll("\0", "")).not.toMatch(/h.sh/);
+    }
+    fs.writeFileSync(file, '# für\nrequirepass "h\\xc3\\xbcsh"\n', "latin1");
+    expect(load([file]).get("requirepass")).toBe("hüsh");
+    fs.writeFileSync(file, "hüsh\n", "latin1");
+    expect(() => load([], { DKV_REQUIREPASS_FILE: file })).toThrow(
+      new Error(`DKV_REQUIREPASS_FILE: ${file}:1: ${NOT_TEXT}`),
+    );
   });
 
   test("limits the depth of includes", () => {

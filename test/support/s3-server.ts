@@ -41,7 +41,10 @@ export class S3Server {
     this.endpoint = `http://127.0.0.1:${port}`;
     this.#directory = fs.mkdtempSync(join(tmpdir(), "dkv-s3-"));
     this.credentialsFile = join(this.#directory, "credentials");
-    fs.writeFileSync(this.credentialsFile, `${S3_KEYS.accessKeyId}:${S3_KEYS.secretAccessKey}\n`);
+    fs.writeFileSync(
+      this.credentialsFile,
+      `aws_access_key_id = ${S3_KEYS.accessKeyId}\naws_secret_access_key = ${S3_KEYS.secretAccessKey}\n`,
+    );
     this.#child = new LocalProcess(join(this.#directory, "log"));
     this.#child.spawn(commandFor(this.#directory), {
       cwd: this.#directory,

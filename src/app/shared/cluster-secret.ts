@@ -5,6 +5,7 @@
  * every local client may do everything, too.
  */
 import { isIP } from "node:net";
+import { requireText } from "../../base/disk/text-file.ts";
 import { StartupError } from "../../base/errors.ts";
 import { CommandError } from "../../base/reply-errors.ts";
 import { acceptedSecrets, fingerprintOf } from "../../base/secrets.ts";
@@ -39,7 +40,7 @@ export function loadSecret(config: Config, readText: ReadText): void {
   if (config.get("cluster-secret") !== "") return;
   let secret: string;
   try {
-    secret = readText(file).trim();
+    secret = requireText(readText(file), file).trim();
   } catch (cause) {
     const reason = (cause as Error).message;
     throw new StartupError(`cannot read cluster-secret-file: ${reason}`, { cause });

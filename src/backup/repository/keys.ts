@@ -13,7 +13,7 @@
 import { createHmac } from "node:crypto";
 import { z } from "zod";
 import { checksumText } from "../../base/bytes/checksum.ts";
-import { readTextFile } from "../../base/disk/text-file.ts";
+import { readTextFile, requireText } from "../../base/disk/text-file.ts";
 import { StartupError } from "../../base/errors.ts";
 import {
   DamagedObjectError,
@@ -53,9 +53,9 @@ export interface RepositoryKeys {
 
 /** Returns the secret in a key file: its text without any white space, which editors change. Throws StartupError. */
 export function readKeyFile(path: string): string {
-  let secret: string;
+  let text: string;
   try {
-    secret = readTextFile(path).replace(/\s/g, "");
+    text = readTextFile(path);
   } catch (cause) {
     const reason = (cause as NodeJS.ErrnoException).code ?? "unknown error";
     throw new StartupError(
@@ -63,7 +63,7 @@ export function readKeyFile(path: string): string {
       { cause },
     );
   }
-  // Bytes that are no text would be read as fewer different characters.
+  const secret = requireText(text, path).replace(/\s/g, "");
   if (secret.length < SECRET_CHARACTERS_MIN || /[^!-~]/.test(secret))
     throw new StartupError(
       `the backup's key file ${path} has to hold at least ${SECRET_CHARACTERS_MIN} random characters of ASCII: ${MAKE_KEY}`,

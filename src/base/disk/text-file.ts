@@ -1,53 +1,31 @@
 /**
- * Reads small text files that people write: configuration, its includes, passwords. Editors save them in several ways, and
- * all of them give the same text here:
+ * Reads small text files that people write: configuration, its includes, passwords. They are UTF-8, or UTF-16 with a byte order
+ * mark, as Windows' "Unicode" and PowerShell's `>` write it.
  *
- *     UTF-8, with or without a byte order mark
- *     UTF-16 of either byte order, as Windows' "Unicode" and PowerShell's `>` write it
- *     Windows-1252, where the bytes are no UTF-8
+ * No other encoding is guessed. Its bytes become U+FFFD or NUL, which a comment may have. The reader of a value refuses them.
  */
 import { readFileSync } from "node:fs";
 import { legacyHookDecode } from "@exodus/bytes/encoding-lite.js";
+import { StartupError } from "../errors.ts";
 
-const TAB = 9;
-const CARRIAGE_RETURN = 13;
-const SPACE = 32;
+export const NOT_TEXT = "This line is not text in UTF-8: save the file as UTF-8";
 const EVERY_LINE_END = /\r\n?|\n/;
 
-/** `parity` 0: bytes at even positions. */
-function zeroShare(bytes: Uint8Array, parity: number): number {
-  let zeros = 0;
-  for (let at = parity; at < bytes.length; at += 2) if (bytes[at] === 0) zeros++;
-  return zeros / (bytes.length / 2);
-}
-
-/** Without a mark UTF-16 shows by the upper bytes of its Latin letters, which are 0. */
-function encodingOf(bytes: Uint8Array): "utf-8" | "utf-16le" | "utf-16be" {
-  if (bytes[0] === 0xff && bytes[1] === 0xfe) return "utf-16le";
-  if (bytes[0] === 0xfe && bytes[1] === 0xff) return "utf-16be";
-  if (bytes.length === 0 || bytes.length % 2 === 1) return "utf-8";
-  if (zeroShare(bytes, 1) > 0.5 && zeroShare(bytes, 0) === 0) return "utf-16le";
-  if (zeroShare(bytes, 0) > 0.5 && zeroShare(bytes, 1) === 0) return "utf-16be";
-  return "utf-8";
-}
-
-/** Control characters that no text has show random bytes, such as a secret may be. */
-function isBinary(bytes: Uint8Array): boolean {
-  return bytes.some((byte) => byte < TAB || (byte > CARRIAGE_RETURN && byte < SPACE));
-}
-
-/** The text without its byte order mark. */
+/** Returns the text without its byte order mark. */
 export function decodeText(bytes: Uint8Array): string {
-  const encoding = encodingOf(bytes);
-  const text = legacyHookDecode(bytes, encoding);
-  if (encoding !== "utf-8" || !text.includes("\ufffd")) return text;
-  return isBinary(bytes) ? text : new TextDecoder("windows-1252").decode(bytes);
+  return legacyHookDecode(bytes);
 }
 
-/** The bytes without a byte order mark, and in UTF-8 if they were UTF-16. Bytes that are no text stay as they are. */
-export function utf8BytesOf(bytes: Buffer): Buffer {
-  if (encodingOf(bytes) !== "utf-8") return Buffer.from(decodeText(bytes));
-  return bytes.subarray(bytes.toString("hex", 0, 3) === "efbbbf" ? 3 : 0);
+/** Returns false for a part of decodeText()'s result that had another encoding, or random bytes. */
+export function isText(text: string): boolean {
+  return !text.includes("\ufffd") && !text.includes("\0");
+}
+
+/** Returns `text`. Throws a StartupError with file and line, which quotes nothing, unless all of it is text. */
+export function requireText(text: string, file: string): string {
+  const index = linesOf(text).findIndex((line) => !isText(line));
+  if (index >= 0) throw new StartupError(`${file}:${index + 1}: ${NOT_TEXT}`);
+  return text;
 }
 
 /** `file`: a path or an open descriptor. */
@@ -55,12 +33,17 @@ export function readTextFile(file: string | number): string {
   return decodeText(readFileSync(file));
 }
 
-/** A file that holds one value: without the line breaks at its end, as `$(cat file)` gives it. */
+/** Returns the one value of a file without the line breaks at its end, as `$(cat file)` does. Throws like requireText(). */
 export function readValueFile(file: string): string {
-  return readTextFile(file).replace(/[\r\n]+$/, "");
+  return requireText(readTextFile(file), file).replace(/[\r\n]+$/, "");
 }
 
 /** Lines without their ends, whichever system's they are. */
 export function linesOf(text: string): string[] {
   return text.split(EVERY_LINE_END);
+}
+
+/** Returns the text in UTF-8. */
+export function utf8BytesOf(bytes: Buffer): Buffer {
+  return Buffer.from(decodeText(bytes));
 }

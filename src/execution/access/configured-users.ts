@@ -6,6 +6,7 @@
  */
 
 import { toBytes } from "../../base/bytes/byte-text.ts";
+import { isText, NOT_TEXT } from "../../base/disk/text-file.ts";
 import { StartupError } from "../../base/errors.ts";
 import { CommandError } from "../../base/reply-errors.ts";
 import { readAclFile, writeAclFile } from "../../config/acl-file.ts";
@@ -147,9 +148,10 @@ export function loadUsers(config: Config, warn: Warn): UserLines {
   const file = fileOf(config, "aclfile").path;
   const lines = new Map<string, string>();
   const errors: string[] = [];
-  for (const { place, words } of wordsOf(file)) {
+  for (const { place, words, isText: hasText } of wordsOf(file)) {
     const [keyword, name, ...rest] = words;
     try {
+      if (!hasText) throw new BadRule("", NOT_TEXT);
       if (keyword !== "user" || name === undefined)
         throw new BadRule("", "The line should start with the user keyword and the username");
       if (lines.has(name)) throw new BadRule("", `Duplicate user '${name}' found`);
@@ -176,8 +178,18 @@ function wordsOf(file: string): ReturnType<typeof readAclFile> {
   }
 }
 
+/** Returns the error for users that the next start could not read from a file; undefined if all are text. */
+function whyNotText(lines: UserLines): string | undefined {
+  const [name] =
+    [...lines].find((line) => !isText(Buffer.from(line.join(" "), "latin1").toString())) ?? [];
+  if (name === undefined) return undefined;
+  return `ERR the name or a pattern of the user ${quoteByteWord(name)} is not text in UTF-8, so a file cannot hold it: rename the user, or write ? for such a byte`;
+}
+
 /** Replaces the content of `aclfile`. Throws CommandError. */
 export function saveUsers(config: Config, lines: UserLines): void {
+  const refusal = whyNotText(lines);
+  if (refusal !== undefined) throw new CommandError(refusal);
   try {
     writeAclFile(fileOf(config, "aclfile").path, lines);
   } catch (error) {
@@ -212,10 +224,13 @@ export function rewriteConfiguration(
   }
   const outside = config.userLines.find((line) => !isInFile(line));
   if (outside === undefined)
-    return config.rewrite(
-      [...lines].map(([name, text]) =>
-        ["user", name, ...text.split(" ")].map(quoteByteWord).join(" "),
-      ),
+    return (
+      whyNotText(lines) ??
+      config.rewrite(
+        [...lines].map(([name, text]) =>
+          ["user", name, ...text.split(" ")].map(quoteByteWord).join(" "),
+        ),
+      )
     );
   const isSame = areSameLines(lines, own);
   return config.rewrite() ?? undoneBy(isSame && outdated.length === 0 ? undefined : outside);

@@ -2,7 +2,7 @@
 import { X509Certificate } from "node:crypto";
 import { isIP } from "node:net";
 import { join } from "node:path";
-import { utf8BytesOf } from "../../base/disk/text-file.ts";
+import { decodeText } from "../../base/disk/text-file.ts";
 import type { LocalSystem } from "../../base/process/local-system.ts";
 import { ToolError } from "../tool-error.ts";
 
@@ -41,8 +41,8 @@ function makePair(system: LocalSystem, options: readonly string[], authority?: K
       return join(scratch, name);
     };
     const signer = authority && [
-      ...["-CA", file("ca.pem", utf8BytesOf(authority.certificate))],
-      ...["-CAkey", file("ca.key", utf8BytesOf(authority.key))],
+      ...["-CA", file("ca.pem", decodeText(authority.certificate))],
+      ...["-CAkey", file("ca.key", decodeText(authority.key))],
     ];
     const [key, certificate] = [file("new.key"), file("new.pem")];
     const result = system.run("openssl", [

@@ -193,9 +193,12 @@ describe("aclfile", () => {
     expect(() => start("--aclfile", file)).toThrow("more than 4194304 bytes");
   });
 
-  test("takes back what ACL SAVE writes, whatever bytes the rules have", async () => {
+  test("takes back what ACL SAVE writes, whatever text the rules have", async () => {
     const config = start("--aclfile", write("")).config;
-    const odd = fc.string({ unit: fc.constantFrom(...`~%&+()"'\\*R \xe4\xff\t#>a`), maxLength: 7 });
+    const odd = fc.string({
+      unit: fc.constantFrom(...`~%&+()"'\\*R \t#>a`, "\xc3\xa0", "\xc2\x85"),
+      maxLength: 7,
+    });
     const words = fc.array(
       fc.oneof(
         odd,
@@ -213,10 +216,27 @@ describe("aclfile", () => {
         }
       }
       expect(parseRules(rules.text(), !hasAllChannels).text("shown")).toBe(rules.text("shown"));
-      saveUsers(config, new Map([["\xe4", rules.text()]]));
-      expect([...loadUsers(config, () => undefined)]).toEqual([["\xe4", rules.text()]]);
+      saveUsers(config, new Map([["\xc3\xa4", rules.text()]]));
+      expect([...loadUsers(config, () => undefined)]).toEqual([["\xc3\xa4", rules.text()]]);
     };
     await fc.assert(fc.property(words, fc.boolean(), check), { seed: 1, numRuns: 150 });
+  });
+
+  test("with a rule that is no text ends the start, which a comment does not", () => {
+    const file = write(Buffer.from("# für\nuser a on >hüsh\n", "latin1"));
+    expect(() => start("--aclfile", file)).toThrow(`errors: ${file}:2: This line is not text`);
+    expect(() => start("--aclfile", file)).not.toThrow(/>h|:1:/);
+  });
+
+  test("and CONFIG REWRITE keep their file if the next start could not read a rule", () => {
+    const lines = new Map([["u", "on ~\xff*"]]);
+    const [acl, conf] = [write("user u on\n"), `${write("")}.conf`];
+    fs.writeFileSync(conf, "user u on\n");
+    expect(() => saveUsers(start("--aclfile", acl).config, lines)).toThrow("user u is not text");
+    const config = Config.load({ argv: [conf], environment: {} });
+    expect(rewriteConfiguration(config, new Map(), lines)).toContain("user u is not text");
+    expect(fs.readFileSync(conf, "utf8")).toBe("user u on\n");
+    expect(fs.readFileSync(acl, "utf8")).not.toContain("~");
   });
 
   test("that is malformed or missing ends the start, and ACL LOAD then changes nothing", async () => {
