@@ -66,6 +66,24 @@ function buildProgram(folder, option) {
   process.exit(1);
 }
 
+/**
+ * Records Java's ahead-of-time cache, with which a ZooKeeper starts in half the CPU time. Returns the variable that names it
+ * (test/support/zookeeper.ts). Before Java 25, and if the recording fails, ZooKeeper starts without a cache.
+ */
+function cacheZookeeper(variables) {
+  const cache = join(ROOT, "dist", "compiled", "zookeeper.aot");
+  const variableFor = (option) => ({
+    DKV_TEST_JAVA_OPTIONS: `-XX:+IgnoreUnrecognizedVMOptions\n-XX:${option}=${cache}`,
+  });
+  say("dkv: recording dist/compiled/zookeeper.aot");
+  spawnSync(findBun(), ["test/support/zookeeper-training.ts"], {
+    cwd: ROOT,
+    env: { ...process.env, ...variables, ...variableFor("AOTCacheOutput") },
+    stdio: ["ignore", 2, 2],
+  });
+  return variableFor("AOTCache");
+}
+
 let isInterrupted = false;
 
 /** Starts a command that gets only the CPU time that other processes leave. */
@@ -153,6 +171,7 @@ async function runTests(plan, checking) {
     simulate(plan.planted, []),
   ];
   const absent = [...installNeeds("test"), ...installMoto()];
+  if (isCompiled) Object.assign(variables, cacheZookeeper(variables));
   await checking;
   const [quick, long] = byTier(plan.together);
   const passes = [

@@ -20,9 +20,11 @@ export function zookeeperCommand(parts: {
   readonly configFile: string;
   readonly logFile: string;
   readonly isDurable: boolean;
+  readonly javaOptions?: readonly string[];
 }): string[] {
   return [
     ...["java", "-Xmx128m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"],
+    ...(parts.javaOptions ?? []),
     "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
     `-Dorg.slf4j.simpleLogger.logFile=${parts.logFile}`,
     `-Dzookeeper.forceSync=${parts.isDurable ? "yes" : "no"}`,

@@ -16,6 +16,8 @@ import { freePort } from "./ports.ts";
 
 const START_MS_MAX = 60_000;
 const TIMES = { tickTime: 200, syncLimit: 50 };
+/** scripts/test.mjs names Java's cache here, one option a line. */
+const JAVA_OPTIONS = process.env["DKV_TEST_JAVA_OPTIONS"]?.split("\n") ?? [];
 
 /** Empty: real servers can be started here. Else what is missing. */
 export function whyNoZookeeper(): string {
@@ -100,6 +102,7 @@ export class ZookeeperProcess extends LocalProcess {
       configFile: this.configFile,
       logFile: "System.err",
       isDurable: false,
+      javaOptions: JAVA_OPTIONS,
     });
     this.spawn([...this.place.under, ...server]);
   }
