@@ -3,7 +3,7 @@
  * they have in common, without their types; and the nearest name to a mistyped one.
  */
 import leven from "leven";
-import { DIRECTIVES, isDirectiveName } from "./directives.ts";
+import { DIRECTIVES } from "./directives.ts";
 import type { Kind } from "./kinds.ts";
 import { REDIS_ALIASES, REDIS_DIRECTIVES, RENAMED_DIRECTIVES } from "./redis-directives.ts";
 
@@ -19,17 +19,19 @@ export interface CatalogueEntry {
   readonly hasEffect: boolean;
 }
 
+const ENTRIES: ReadonlyMap<string, CatalogueEntry> = new Map<string, CatalogueEntry>([
+  ...[...REDIS_DIRECTIVES].map(
+    ([name, other]) => [name, { ...other, name, isSecret: false, hasEffect: false }] as const,
+  ),
+  ...Object.entries(DIRECTIVES).map(
+    ([name, own]) => [name, { ...own, name, hasEffect: true }] as const,
+  ),
+]);
+
 /** The directive of a name in any case; undefined if there is none. */
 export function lookUp(name: string): CatalogueEntry | undefined {
   const lower = name.toLowerCase();
-  const canonical = REDIS_ALIASES.get(lower) ?? RENAMED_DIRECTIVES.get(lower) ?? lower;
-  if (isDirectiveName(canonical)) {
-    return { ...DIRECTIVES[canonical], name: canonical, hasEffect: true };
-  }
-  const other = REDIS_DIRECTIVES.get(canonical);
-  return other === undefined
-    ? undefined
-    : { ...other, name: canonical, isSecret: false, hasEffect: false };
+  return ENTRIES.get(REDIS_ALIASES.get(lower) ?? RENAMED_DIRECTIVES.get(lower) ?? lower);
 }
 
 /** All names that CONFIG GET shows, aliases included, in its order. */

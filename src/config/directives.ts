@@ -478,7 +478,3 @@ export type DirectiveValues = {
 };
 
 export const DIRECTIVE_NAMES = Object.keys(DIRECTIVES) as readonly DirectiveName[];
-
-export function isDirectiveName(name: string): name is DirectiveName {
-  return Object.hasOwn(DIRECTIVES, name);
-}

@@ -12,6 +12,10 @@ const ESCAPES: Record<string, string> = { n: "\n", r: "\r", t: "\t", b: "\b", a:
 const HEX_PAIR = /^[0-9a-fA-F]{2}$/;
 /** C's isspace; a regular expression's \s would also take the byte 0xa0. */
 const SPACE = /[ \t\n\v\f\r]/;
+/** The text up to the next space or quote. */
+const BARE = /[^ \t\n\v\f\r"']*/y;
+/** A line with none of these has the same characters as bytes, also in its arguments. */
+const BEYOND_ASCII = /[\x80-\uffff]|\\x/;
 
 interface Scanned {
   readonly text: string;
@@ -57,26 +61,19 @@ function scanSingle(line: string, start: number): Scanned | undefined {
 
 /** One argument from `start` to the next space; a closing quote must be followed by one. */
 function scanArgument(line: string, start: number): Scanned | undefined {
-  let text = "";
-  let at = start;
-  while (at < line.length && !SPACE.test(line[at]!)) {
-    const character = line[at]!;
-    if (character !== '"' && character !== "'") {
-      text += character;
-      at++;
-      continue;
-    }
-    const quoted = character === '"' ? scanDouble(line, at + 1) : scanSingle(line, at + 1);
-    if (quoted === undefined) return undefined;
-    if (quoted.end < line.length && !SPACE.test(line[quoted.end]!)) return undefined;
-    text += quoted.text;
-    at = quoted.end;
-  }
-  return { text, end: at };
+  BARE.lastIndex = start;
+  const [text] = BARE.exec(line)!;
+  const at = start + text.length;
+  if (line[at] !== '"' && line[at] !== "'") return { text, end: at };
+  const quoted = line[at] === '"' ? scanDouble(line, at + 1) : scanSingle(line, at + 1);
+  if (quoted === undefined) return undefined;
+  if (quoted.end < line.length && !SPACE.test(line[quoted.end]!)) return undefined;
+  return { text: text + quoted.text, end: quoted.end };
 }
 
 /** The arguments of one line; undefined when quotes do not balance or a closing quote touches more text. */
 export function splitArguments(text: string): string[] | undefined {
+  if (!BEYOND_ASCII.test(text)) return splitByteWords(text);
   return splitArgumentBytes(text)?.map((argument) => argument.toString("utf8"));
 }
 

@@ -1,4 +1,5 @@
-import { afterAll, beforeAll, describe, expect, test } from "bun:test";
+import { afterAll, beforeAll, describe, expect, spyOn, test } from "bun:test";
+import * as fs from "node:fs";
 import { chooseProcedure } from "../../../src/tools/apply/apply-command.ts";
 import { readFolder } from "../../../src/tools/apply/folder/folder-store.ts";
 import type { ApplyFlags } from "../../../src/tools/apply/procedure.ts";
@@ -16,6 +17,8 @@ const TEST_MS = 600_000;
 const SECRET = /[\da-f]{64}|[\w+/]{64}/;
 
 afterAll(removeBenches);
+// A kill of the model loses no cached file, and thousands of runs would wait for the disk.
+beforeAll(() => void spyOn(fs, "fsyncSync").mockReturnValue());
 
 function dataOf({ world }: Bench): string[] {
   return Object.values(world.machines).flatMap(({ host, services }) =>
@@ -24,6 +27,10 @@ function dataOf({ world }: Bench): string[] {
     ),
   );
 }
+
+/** A run that is killed after its last step has ended, so the next one retires one more key. */
+const namesIn = ({ path }: Bench) =>
+  [...readFolder(path).files.keys()].filter((name) => !name.includes(".until-"));
 
 function expectDiscreet({ text, site }: Outcome): void {
   expect([text, ...site.commandLines].join("\n")).not.toMatch(SECRET);
@@ -91,6 +98,7 @@ describe.each([...SCENARIOS, ...RESCUE_SCENARIOS].map((each) => [each.name, each
     let before: Bench;
     let flags: Partial<ApplyFlags>;
     let undisturbed: Bench;
+    let undisturbedNames: string[];
     let callsOfSteps: number[][];
 
     beforeAll(async () => {
@@ -100,16 +108,15 @@ describe.each([...SCENARIOS, ...RESCUE_SCENARIOS].map((each) => [each.name, each
       undisturbed = before.copy();
       ({ callsOfSteps } = (await complete(scenario, undisturbed, flags)).site);
       scenario.verify(undisturbed, 1);
+      undisturbedNames = namesIn(undisturbed);
     }, TEST_MS);
 
     async function expectSameEnd(disturbance: Parameters<typeof complete>[3]): Promise<void> {
       const bench = before.copy();
       await complete(scenario, bench, flags, disturbance);
       scenario.verify(bench, 1);
-      // A run that is killed after its last step has ended, so the next one retires one more key.
-      const namesIn = ({ path }: Bench) =>
-        [...readFolder(path).files.keys()].filter((name) => !name.includes(".until-"));
-      expect(namesIn(bench)).toEqual(namesIn(undisturbed));
+      expect(namesIn(bench)).toEqual(undisturbedNames);
+      fs.rmSync(bench.path, { recursive: true });
     }
 
     test("changes nothing with --dry-run", async () => {

@@ -9,7 +9,7 @@ import { join, resolve } from "node:path";
 import { z } from "zod";
 import { decodeText } from "../../../base/disk/text-file.ts";
 import { addressOf } from "../../../base/text/typed-words.ts";
-import { readProperties } from "../../setup/java-properties.ts";
+import { type Property, readProperties } from "../../setup/java-properties.ts";
 import { ANY_GATEWAY, GATEWAY_FILE, PLACES, PORTS } from "../../setup/machine-files.ts";
 import { nodesIn } from "../../setup/machine-nodes.ts";
 import { ToolError } from "../../tool-error.ts";
@@ -52,6 +52,7 @@ export class MachineFolder {
   readonly nodes: readonly MachineFolder[];
   /** The machine with all its services. */
   readonly whole: MachineFolder;
+  readonly #zookeeperLines: readonly Property[];
 
   constructor(
     host: string,
@@ -63,6 +64,7 @@ export class MachineFolder {
     this.path = path;
     this.files = files;
     this.whole = view?.whole ?? this;
+    this.#zookeeperLines = readProperties(files.get("zoo.cfg") ?? Buffer.alloc(0));
     const own = view
       ? [view.service]
       : nodesIn([...files.keys()], (name) => files.get(name)!).map((node, _, all) =>
@@ -100,8 +102,7 @@ export class MachineFolder {
   }
 
   zookeeperSetting(key: string): string | undefined {
-    const lines = readProperties(this.files.get("zoo.cfg") ?? Buffer.alloc(0));
-    return lines.findLast((line) => line.key === key)?.value;
+    return this.#zookeeperLines.findLast((line) => line.key === key)?.value;
   }
 
   /** Where clients reach its node. */
@@ -128,27 +129,43 @@ export class MachineFolder {
 export class ClusterFolder {
   readonly path: string;
   readonly files: FileSet;
-  /** In the order of their names. An edit of settings goes to all of these. */
-  readonly folders: readonly MachineFolder[];
-  /** Those that a procedure works on. */
-  readonly machines: readonly MachineFolder[];
   readonly record: FolderRecord;
   readonly #leftOut: readonly string[];
+  #folders: readonly MachineFolder[] | undefined;
 
   /** Throws ToolError. */
   constructor(path: string, files: FileSet, leftOut: readonly string[] = [ANY_GATEWAY]) {
     this.path = path;
     this.files = files;
     this.#leftOut = leftOut;
-    const inFolders = [...files].filter(([name]) => name.includes("/"));
-    this.folders = [...Map.groupBy(inFolders, ([name]) => name.split("/")[0]!)]
+    this.record = this.#readRecord();
+  }
+
+  /** In the order of their names. An edit of settings goes to all of these. Many readers need only `files` or `record`, so the settings are parsed here. */
+  get folders(): readonly MachineFolder[] {
+    this.#folders ??= [...this.#filesByHost()]
       .map(([host, own]) => {
         const named = own.map(([name, content]) => [name.slice(host.length + 1), content] as const);
-        return new MachineFolder(host, join(path, host), new Map(named));
+        return new MachineFolder(host, join(this.path, host), new Map(named));
       })
       .sort((a, b) => a.host.localeCompare(b.host, "en", { numeric: true }));
-    this.machines = this.folders.filter(({ host }) => !leftOut.includes(host));
-    this.record = this.#readRecord();
+    return this.#folders;
+  }
+
+  /** The folders that a procedure works on. */
+  get machines(): readonly MachineFolder[] {
+    return this.folders.filter(({ host }) => !this.#leftOut.includes(host));
+  }
+
+  get hasMachines(): boolean {
+    return this.#filesByHost()
+      .keys()
+      .some((host) => !this.#leftOut.includes(host));
+  }
+
+  #filesByHost() {
+    const inFolders = [...this.files].filter(([name]) => name.includes("/"));
+    return Map.groupBy(inFolders, ([name]) => name.split("/")[0]!);
   }
 
   #readRecord(): FolderRecord {

@@ -42,7 +42,7 @@ export function normalized(name: string, content: Buffer): Buffer {
   const bare = VALUE.test(name)
     ? text.replace(/[ \t]+$/gm, "").replace(/^[ \t\n]+|\n+$/g, "")
     : text;
-  return Buffer.from(bare.replace(/\n?$/, "\n"), "latin1");
+  return Buffer.from(bare.endsWith("\n") ? bare : `${bare}\n`, "latin1");
 }
 
 function explained<T>(action: () => T): T {
@@ -101,8 +101,7 @@ export function readFolder(path: string): ClusterFolder {
     }
     return new ClusterFolder(path, files);
   });
-  if (folder.machines.length === 0)
-    throw new ToolError(`${path} has no folders of machines`, { hint });
+  if (!folder.hasMachines) throw new ToolError(`${path} has no folders of machines`, { hint });
   return folder;
 }
 
