@@ -17,8 +17,8 @@ export interface SourceBug {
 }
 
 const ROOT = path.join(import.meta.dirname, "../..");
-/** What a simulation needs, tests that are not run included. */
-const PARTS = ["src", "test/sim", "test/support", "bench/load", "package.json"];
+const transpiler = new Bun.Transpiler({ loader: "ts" });
+const knownImports = new Map<string, string[]>();
 
 /** Returns the text of the bug's file with the bug in it. */
 export function plantedText(bug: SourceBug): string {
@@ -50,14 +50,43 @@ export async function isFound(
   return false;
 }
 
-/** Imports `module` (from the root) of a copy of the source with `bug` in it. */
+/** Returns the repository's files that `file` imports. All paths are from the root. */
+function importsOf(file: string): string[] {
+  if (!file.endsWith(".ts")) return [];
+  return knownImports.getOrInsertComputed(file, () =>
+    transpiler
+      .scanImports(fs.readFileSync(path.join(ROOT, file)))
+      .filter((each) => each.path.startsWith("."))
+      .map((each) => path.join(path.dirname(file), each.path)),
+  );
+}
+
+/** Returns `file`, and the files on any chain of imports from `module` to it. Throws if there is no such chain. */
+function dependentsOf(file: string, module: string): Set<string> {
+  const importers = new Map<string, string[]>([[module, []]]);
+  for (const each of importers.keys())
+    for (const imported of importsOf(each)) importers.getOrInsert(imported, []).push(each);
+  if (!importers.has(file)) throw new Error(`${module} does not load ${file}`);
+  const dependents = new Set([file]);
+  for (const each of dependents) for (const importer of importers.get(each)!) dependents.add(importer);
+  return dependents;
+}
+
+/**
+ * Imports `module` (from the root) with `bug` in it. Only the bug's file and its dependents are copied. The other modules are
+ * links to the originals, so all bugs share their compiled code.
+ */
 export async function importWithBug(bug: SourceBug, module: string): Promise<unknown> {
   const folder = fs.mkdtempSync(path.join(os.tmpdir(), "dkv-planted-"));
   try {
-    for (const each of PARTS)
-      fs.cpSync(path.join(ROOT, each), path.join(folder, each), { recursive: true });
-    fs.symlinkSync(path.join(ROOT, "node_modules"), path.join(folder, "node_modules"));
-    fs.writeFileSync(path.join(folder, bug.file), plantedText(bug));
+    const copied = dependentsOf(bug.file, module);
+    for (const file of new Set([...copied, ...[...copied].flatMap(importsOf), "node_modules"])) {
+      const [original, copy] = [path.join(ROOT, file), path.join(folder, file)];
+      fs.mkdirSync(path.dirname(copy), { recursive: true });
+      if (file === bug.file) fs.writeFileSync(copy, plantedText(bug));
+      else if (copied.has(file)) fs.copyFileSync(original, copy);
+      else fs.symlinkSync(original, copy);
+    }
     return await import(path.join(folder, module));
   } finally {
     fs.rmSync(folder, { recursive: true });

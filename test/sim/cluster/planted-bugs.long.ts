@@ -26,3 +26,17 @@ for (const bug of CLUSTER_BUGS.filter(({ isRare }) => SEEDS_MAX > 0 || !isRare))
     },
     TIMEOUT_MS,
   );
+
+test(
+  "a copy without a bug passes, after all those failures in the modules that it shares",
+  async () => {
+    const bug = CLUSTER_BUGS.findLast(({ isRare }) => !isRare)!;
+    const copy = await importWithBug(
+      { ...bug, wrong: bug.correct },
+      "test/sim/cluster/cluster-scenario.ts",
+    );
+    const scenario = (copy as PlantedModule).clusterScenario(bug.theme, bug.mode, bug.adjust);
+    expect(() => scenario.run(bug.seed ?? 1, { hasFeed: bug.hasFeed === true })).not.toThrow();
+  },
+  TIMEOUT_MS,
+);
