@@ -48,7 +48,7 @@ function hang(prototype: object, name: string, isHanging: () => boolean): void {
   });
 }
 
-const sample = new DiskFileSystem().open(import.meta.path, "read");
+const sample = new DiskFileSystem().open(process.execPath, "read");
 sample.close();
 hang(Object.getPrototypeOf(sample), "readAsync", () => faults.includes("reads-hang"));
 hang(

@@ -40,7 +40,7 @@ export async function restart(node: ClusterProcess, ...flags: string[]): Promise
   await node.untilAnswering(120_000, async () => (await node.ask("PING")) === "PONG");
 }
 
-/** As restart(), with the preload faults.ts. Only few nodes get it, since it makes dkv start from its source. */
+/** As restart(), with the preload faults.ts. */
 export async function restartFaulty(node: ClusterProcess, ...flags: string[]): Promise<void> {
   node.preload = FAULTS;
   await restart(node, ...flags);
