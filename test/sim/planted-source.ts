@@ -68,7 +68,8 @@ function dependentsOf(file: string, module: string): Set<string> {
     for (const imported of importsOf(each)) importers.getOrInsert(imported, []).push(each);
   if (!importers.has(file)) throw new Error(`${module} does not load ${file}`);
   const dependents = new Set([file]);
-  for (const each of dependents) for (const importer of importers.get(each)!) dependents.add(importer);
+  for (const each of dependents)
+    for (const importer of importers.get(each)!) dependents.add(importer);
   return dependents;
 }
 

@@ -7,6 +7,7 @@ export const PRELOADS: Readonly<Record<string, () => Promise<unknown>>> = {
   "later-release.ts": () => import("./later-release.ts"),
   "long-turn.ts": () => import("../cluster/node/long-turn.ts"),
   "passing-faults.ts": () => import("../disks/histories/passing-faults.ts"),
+  "refused-finalize.ts": () => import("../formats/refused-finalize.ts"),
   "small-disk.ts": () => import("./small-disk.ts"),
   "rangeless-members.ts": () => import("./rangeless-members.ts"),
   "wide-moves.ts": () => import("../scale/wide-moves.ts"),
