@@ -18,6 +18,7 @@ import { EnsembleWatch, type WatchedEnsemble } from "../../cluster/coordination/
 import { SecretKeeper } from "../../cluster/coordination/secret-keeper.ts";
 import type { CurrentTopology } from "../../cluster/current-topology.ts";
 import type { SetShape } from "../../cluster/formation/placement.ts";
+import { FullDiskWatch } from "../../cluster/leadership/full-disk.ts";
 import { SickDiskWatch } from "../../cluster/leadership/sick-disk.ts";
 import { StepDownPolicy } from "../../cluster/leadership/step-down-policy.ts";
 import { CommitTrial } from "../../cluster/links/commit-trial.ts";
@@ -57,7 +58,6 @@ import {
   preferenceOf,
   requireCopies,
 } from "./cluster-settings.ts";
-import { FullDiskHandover } from "./full-disk.ts";
 import { MemoryKeeper } from "./memory-keeper.ts";
 import { divideMemory } from "./memory-plan.ts";
 import { type NodeParts, type RunningNode, serverOptions, storeOptions } from "./node-parts.ts";
@@ -122,7 +122,7 @@ export class ClusterServer implements RunningNode {
   #users!: NodeUsers;
   #changes!: PrimaryChanges;
   #changeLooks: Timer | undefined = undefined;
-  #fullDisk!: FullDiskHandover;
+  #fullDisk!: FullDiskWatch;
   #sickDisk!: SickDiskWatch;
   #stepDownPolicy!: StepDownPolicy;
   #commitTrial!: CommitTrial;
@@ -345,7 +345,7 @@ export class ClusterServer implements RunningNode {
 
   /** Starts the parts that follow the node's store and topology. */
   #watchNode(): void {
-    const { clock, config, onFatal } = this.#parts;
+    const { clock, config } = this.#parts;
     for (const name of ["replica-priority", "cluster-replica-no-failover"] as const)
       config.onChange(name, () => this.#node.candidacy.configure(preferenceOf(config)));
     config.onChange("cluster-spread-primaries", () => this.#node.spreader.look());
@@ -377,13 +377,6 @@ export class ClusterServer implements RunningNode {
         if (peerCount > 0) this.#node.store.refuseStep(refusal);
       },
     });
-    this.#fullDisk = new FullDiskHandover({
-      node: this.#node,
-      forwarder: this.#forwarding,
-      clock,
-      logger: this.#log,
-      onFatal,
-    });
     this.#sickDisk = new SickDiskWatch({ node: this.#node, clock, logger: this.#log });
     this.#servedSets = new ServedSets({
       nodeId: this.#node.identity.nodeId,
@@ -407,6 +400,7 @@ export class ClusterServer implements RunningNode {
     const { clock, random } = this.#parts;
     const parts = { node: this.#node, clock, random, logger: this.#log };
     this.#stepDownPolicy = new StepDownPolicy({ ...parts, port: this.#peers.trials, lossMs });
+    this.#fullDisk = new FullDiskWatch({ ...parts, policy: this.#stepDownPolicy });
     const { links } = this.#stepDownPolicy;
     this.#commitTrial = new CommitTrial({ ...parts, links });
     // A lost packet silences its connection, such as one with a forwarded write.

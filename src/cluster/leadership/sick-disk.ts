@@ -1,6 +1,6 @@
 /**
- * Acts on the health of this node's disk (store/upkeep/disk-health.ts). A sick node announces priority 0, and a sick writer hands
- * over to a member that does not. So the role stays where it is if all are sick.
+ * Reports the health of this node's disk (store/upkeep/disk-health.ts) to Candidacy. A sick node announces priority 0, and a sick
+ * writer hands over to a member that does not. So the role stays where it is if all are sick.
  *
  * A writer whose sync hangs needs proof that other disks do better: enough members to elect a writer and to commit without it
  * have had the frames of that sync for OUTRUN_MS. With appendfsync everysec or no they acknowledge without a sync, which proves
@@ -24,8 +24,6 @@ const OUTRUN_MS = 4000;
 /** After so long a read or a flush makes the writer send a frame. The others must have had that for the second time. */
 const PROBE_MS = 2000;
 const PROBE_LEAD_MS = 1000;
-/** A disk that stalls now and then does not get the role back in between. */
-const PROBATION_MS = 60_000;
 const USUAL_WAITS_MAX = 8;
 const REMOVED_FILES_MAX = 16;
 
@@ -51,7 +49,6 @@ export class SickDiskWatch {
   readonly #timer: Timer;
   /** For each running call: a frame that is no older, and the call's wait when the others were last seen without that frame. */
   readonly #races = new WeakMap<DiskWait, { readonly index: number; evenMs: number }>();
-  #probationEndMs = Number.NEGATIVE_INFINITY;
 
   constructor(options: SickDiskOptions) {
     this.#options = options;
@@ -63,17 +60,20 @@ export class SickDiskWatch {
   }
 
   #look(): void {
-    const { node, clock, logger } = this.#options;
+    const { node, logger } = this.#options;
     const { health } = node.store.housekeeping;
     // A store that waits for its last sync before it opens again has no timers.
     health.look();
-    const nowMs = clock.monotonicMs();
     const isOutrun = health.waits.filter((wait) => this.#isOutrun(wait)).length > 0;
-    if (isOutrun || health.state === "stalled") this.#probationEndMs = nowMs + PROBATION_MS;
-    node.candidacy.setSick(health.isCorrupt || nowMs < this.#probationEndMs);
-    if ((isOutrun || health.isCorrupt) && node.candidacy.offerRole()) {
+    node.candidacy.report("stalled disk", isOutrun || health.state === "stalled");
+    node.candidacy.report("corrupt disk", health.isCorrupt);
+    if (isOutrun || health.isCorrupt) {
       const cause = isOutrun ? "the disk does not answer" : "this node's data is corrupt";
-      logger.warn({}, `${cause}: another node becomes the writer. Check this node's disk`);
+      node.candidacy.handOver({
+        reason: isOutrun ? "stalled disk" : "corrupt disk",
+        onBegin: () =>
+          logger.warn({}, `${cause}: another node becomes the primary. Check this node's disk`),
+      });
     }
     if (node.aside.isKept && this.#isAsideDispensable()) node.aside.remove(REMOVED_FILES_MAX);
   }

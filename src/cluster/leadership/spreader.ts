@@ -1,7 +1,7 @@
 /**
  * With cluster-spread-primaries, a writer hands over if that spreads the writers (base/placement/writer-spread.ts).
  *
- *     a topology ──► the sets that could help, the best first ──► this set's turn ──► the members keep up ──► handover
+ *     a topology ──► the sets that could help, the best first ──► this set's turn ──► the members keep up ──► Candidacy
  *
  * No node leads this. All writers find the same list, and count turns from its last change, so one set hands over at a time. A writer
  * that cannot or will not, such as an older one, lets its turn pass. No timer runs while this node's set is not on the list.
@@ -11,13 +11,13 @@
 import type { Clock, Timer } from "../../base/clock.ts";
 import type { Logger } from "../../base/logger.ts";
 import { domainOf } from "../../base/placement/failure-domains.ts";
-import { LAST_RESORT } from "../../base/placement/replica-priority.ts";
 import { type SpreadingHandover, spreadingHandovers } from "../../base/placement/writer-spread.ts";
 import type { Coordinator } from "../coordination/coordinator.ts";
 import type { CurrentTopology } from "../current-topology.ts";
 import type { SetMember } from "../member/set-member.ts";
+import type { Candidacy } from "./candidacy.ts";
 import { SpreadCooldown } from "./spread-cooldown.ts";
-import { Steadiness, waitAfter } from "./steadiness.ts";
+import { Steadiness } from "./steadiness.ts";
 
 export const SPREAD_TIMES = {
   /** A node that has come back waits so long. It has warmed up by then, and a rolling restart has reached the next machine. */
@@ -47,6 +47,11 @@ export interface SpreaderOptions extends SpreadSettings {
   isBusy(): boolean;
 }
 
+interface Term {
+  readonly member: SetMember;
+  readonly candidacy: Pick<Candidacy, "handOver">;
+}
+
 export class Spreader {
   readonly #options: SpreaderOptions;
   readonly #times: typeof SPREAD_TIMES;
@@ -55,15 +60,12 @@ export class Spreader {
   /** Undefined while spreading is off. */
   #steadiness: Steadiness | undefined = undefined;
   /** Undefined unless this node serves. */
-  #member: SetMember | undefined = undefined;
+  #term: Term | undefined = undefined;
   #ownHandovers: readonly SpreadingHandover[] = [];
   /** The writers and the list for which turns are counted. */
   #picture = "";
   #timer: Timer | undefined = undefined;
   #isHandingOver = false;
-  /** The handovers since another member last served. They outlast the term: the role may come straight back. */
-  #attemptCount = 0;
-  #nextAttemptMs = Number.NEGATIVE_INFINITY;
 
   constructor(options: SpreaderOptions) {
     this.#options = options;
@@ -72,15 +74,15 @@ export class Spreader {
     this.#stopFollowing = options.topology.onChange(() => this.look());
   }
 
-  beginTerm(member: SetMember): void {
-    this.#member = member;
+  beginTerm(term: Term): void {
+    this.#term = term;
     this.#isHandingOver = false;
     this.#cooldown.clear();
     this.look();
   }
 
   endTerm(): void {
-    this.#member = undefined;
+    this.#term = undefined;
     this.#rest();
   }
 
@@ -109,13 +111,12 @@ export class Spreader {
     const handovers = spreadingHandovers({ ...layout, sets });
     this.#steadiness ??= new Steadiness(this.#times.steadyMs);
     this.#steadiness.note(layout, handovers, clock.monotonicMs());
-    if ((topology.value.setOf(nodeId)?.writer?.id ?? nodeId) !== nodeId) this.#attemptCount = 0;
     this.#ownHandovers = handovers.filter(({ set }) => set.writer === nodeId);
     const queue = [...new Set(handovers.map(({ set }) => set.writer))];
     const picture = [...sets.map(({ writer, phase }) => `${writer} ${phase}`), ...queue].join();
     if (picture === this.#picture) return;
     this.#rest();
-    if (this.#member === undefined || !queue.includes(nodeId)) return;
+    if (this.#term === undefined || !queue.includes(nodeId)) return;
     this.#picture = picture;
     const { turnMs } = this.#times;
     this.#awaitTurn((1 + queue.indexOf(nodeId)) * turnMs, queue.length * turnMs);
@@ -133,7 +134,7 @@ export class Spreader {
   #awaitTurn(delayMs: number, roundMs: number): void {
     const { clock } = this.#options;
     this.#timer = clock.after(delayMs - LAG_MS_MAX, () => {
-      const member = this.#member!;
+      const { member, candidacy } = this.#term!;
       const { commitIndex } = member;
       const askedMs = clock.monotonicMs();
       this.#timer = clock.after(LAG_MS_MAX, () => {
@@ -144,31 +145,33 @@ export class Spreader {
             ({ durable, lastHeardMs }) => durable >= commitIndex && lastHeardMs > askedMs,
           )
           .map(({ nodeId }) => nodeId);
-        this.#takeTurn(member, keepingUp);
+        this.#takeTurn(candidacy, keepingUp);
       });
     });
   }
 
-  #takeTurn(member: SetMember, keepingUp: readonly string[]): void {
+  #takeTurn(candidacy: Term["candidacy"], keepingUp: readonly string[]): void {
     const { clock, coordinator, logger, topology, isBusy } = this.#options;
+    if (isBusy() || coordinator.session.state !== "connected" || topology.isLost) return;
     const nowMs = clock.monotonicMs();
-    if (nowMs < this.#nextAttemptMs || member.admission !== "accept" || isBusy()) return;
-    if (coordinator.session.state !== "connected" || topology.isLost) return;
-    const successor = this.#ownHandovers.find(
-      (each) => keepingUp.includes(each.successor) && this.#isAdvisable(each, nowMs),
-    )?.successor;
-    if (successor === undefined) return;
-    this.#nextAttemptMs = nowMs + waitAfter(++this.#attemptCount, this.#times.steadyMs);
-    this.#isHandingOver = true;
-    logger.info({ successor }, "hands over to spread the primaries");
-    member.handOver(successor, PAUSE_MS_MAX);
+    candidacy.handOver({
+      reason: "spreading",
+      among: this.#ownHandovers
+        .filter((each) => keepingUp.includes(each.successor) && this.#isAdvisable(each, nowMs))
+        .map(({ successor }) => successor),
+      timeoutMs: PAUSE_MS_MAX,
+      retryMs: this.#times.steadyMs,
+      onBegin: (successor) => {
+        this.#isHandingOver = true;
+        logger.info({ successor }, "hands over to spread the primaries");
+      },
+    });
   }
 
   #isAdvisable({ set, successor }: SpreadingHandover, nowMs: number): boolean {
     const topology = this.#options.topology.value;
     const { nodes } = topology.layout;
     const steadiness = this.#steadiness!;
-    if (topology.priorityOf(successor) === LAST_RESORT) return false;
     // During an upgrade, or its way back, one of the two is about to restart.
     if (topology.nodeOf(successor)?.version !== topology.nodeOf(set.writer!)?.version) return false;
     const machineOf = (id: string) => domainOf(nodes.get(id)!, "machine");

@@ -7,15 +7,14 @@
  *     cut off     All long messages from this node are lost, or all to it. Small writes still commit, and large ones may never arrive.
  *                 A writer hands over.
  *
- * After both the node is on probation: it announces priority 0, and no writer resigns in its favour. So a cause that follows the role
- * moves it once around the set in PROBATION_MS at most.
+ * After both the node is on probation (candidacy.ts): it announces priority 0, and no writer resigns in its favour. So a cause that
+ * follows the role moves it at most once around the set in that time.
  *
  * This is about liveness only. A wrong decision costs a failover, never a write.
  */
 
 import type { Clock, Timer } from "../../base/clock.ts";
 import type { Logger } from "../../base/logger.ts";
-import { comparePriorities } from "../../base/placement/replica-priority.ts";
 import { CommitWait } from "../links/commit-wait.ts";
 import type { Fitness, LinkReport } from "../links/link-report.ts";
 import { LinkTrials, LOOK_MS, reportedResult } from "../links/link-trials.ts";
@@ -24,9 +23,8 @@ import type { ClusterNode } from "../node/cluster-node.ts";
 import type { PeerStatus } from "../replication/member-status.ts";
 import type { LinksStatus } from "../replication-status.ts";
 import { nodesOf } from "../topology.ts";
-import { findSuccessor } from "./successor.ts";
+import { type AbleMember, possibleSuccessors } from "./successor.ts";
 
-const PROBATION_MS = 60_000;
 /** Older reports and passes prove nothing. It is shorter than any wait before a decision, so the proof is younger than the fault. */
 const PROOF_MS_MAX = 2500;
 const NO_PEERS = new Map<string, never>();
@@ -65,7 +63,6 @@ export class StepDownPolicy {
   #wait: CommitWait | undefined = undefined;
   #hasWarned = false;
   #isCutOff = false;
-  #probationEndMs = Number.NEGATIVE_INFINITY;
 
   constructor(options: StepDownPolicyOptions) {
     this.#options = options;
@@ -92,16 +89,23 @@ export class StepDownPolicy {
     return { links, isCutOff: this.#isCutOff, commitWaitMs: this.#currentWait?.ms ?? 0 };
   }
 
+  /** The other members that have just reported that they are fit, and so have room. Only a full or stuck writer asks for reports. */
+  get fitMembers(): string[] {
+    return this.#otherMembers.filter((nodeId) => this.#fitReportOf(nodeId) !== undefined);
+  }
+
   #look(): void {
-    const { node, clock } = this.#options;
+    const { node } = this.#options;
     const wishes = [this.#watchCommits(), this.#watchLinks()];
-    const nowMs = clock.monotonicMs();
-    if (this.#isCutOff) this.#probationEndMs = nowMs + PROBATION_MS;
-    node.candidacy.setProbation(nowMs < this.#probationEndMs);
+    if (node.candidacy.has("full disk") && node.member?.isServing === true) wishes.push("report");
+    node.candidacy.report("lossy links", this.#isCutOff);
     node.candidacy.isMute = this.#isCutOff && this.#losesAll("from");
     // A handover would wait for the frames that do not move.
-    if (this.#isCutOff && (this.#wait?.ms ?? 0) === 0) node.candidacy.offerRole();
-    this.links.look(wishes.includes("trials") ? "trials" : wishes[0]!);
+    if (this.#isCutOff && (this.#wait?.ms ?? 0) === 0)
+      node.candidacy.handOver({ reason: "lossy links" });
+    this.links.look(
+      (["trials", "report"] as const).find((each) => wishes.includes(each)) ?? "nothing",
+    );
   }
 
   /** The wait, unless it has ended since the last look. */
@@ -128,9 +132,10 @@ export class StepDownPolicy {
     const ready = members.filter((each) => wait.isReady(each));
     const isStuck = ready.some((each) => wait.lacksFrames(each)) && wait.stillMs >= lossMs / 2;
     const isDue = isStuck && wait.stillMs >= lossMs;
-    const successor = isDue ? this.#successor(ready, !wait.lacksFrames(status)) : undefined;
-    if (successor !== undefined) {
-      this.#resign(successor, wait);
+    const able = isDue ? this.#successors(ready, !wait.lacksFrames(status)) : [];
+    if (able.length > 0) {
+      const successor = node.candidacy.resign(member, able);
+      logger.warn({ successor, waitMs: wait.ms }, RESIGNS);
     } else if (wait.ms >= lossMs && !this.#hasWarned && status.admission !== "no-replicas") {
       this.#hasWarned = true;
       logger.warn({ waitMs: wait.ms, commit: wait.commit }, COMMITS_NOTHING);
@@ -150,14 +155,6 @@ export class StepDownPolicy {
         : undefined;
   }
 
-  #resign(successor: string, { ms }: CommitWait): void {
-    const { node, clock, logger } = this.#options;
-    logger.warn({ successor, waitMs: ms }, RESIGNS);
-    this.#probationEndMs = clock.monotonicMs() + PROBATION_MS;
-    node.candidacy.setProbation(true);
-    node.member!.resign(successor);
-  }
-
   /** Returns what this node has to know from the others. */
   #watchLinks(): LinkReport["wants"] {
     if (!this.#losesAll("from") && !this.#losesAll("to")) {
@@ -167,7 +164,7 @@ export class StepDownPolicy {
     if (this.#isCutOff) return "nothing";
     // A handover brings the successor's log up to date.
     const others = this.#otherMembers.map((nodeId) => ({ nodeId, matched: 0 }));
-    if (this.#successor(others, this.#fitness().isFit) === undefined) return "trials";
+    if (this.#successors(others, this.#fitness().isFit).length === 0) return "trials";
     this.#isCutOff = true;
     this.#options.logger.warn({}, CUT_OFF);
     return "nothing";
@@ -185,24 +182,24 @@ export class StepDownPolicy {
     return outcomes.length > 0 && outcomes.every((result) => result?.outcome === "lost");
   }
 
-  #successor(
+  /** Returns the member's report if it is fresh, and says that the member is fit. */
+  #fitReportOf(nodeId: string): LinkReport | undefined {
+    const report = this.links.reportOf(nodeId);
+    const provenFromMs = this.#options.clock.monotonicMs() - PROOF_MS_MAX;
+    return report?.isFit === true && report.atMs >= provenFromMs ? report : undefined;
+  }
+
+  #successors(
     members: readonly Pick<PeerStatus, "nodeId" | "matched">[],
     hasKeptUp: boolean,
-  ): string | undefined {
+  ): AbleMember[] {
     const { node, clock } = this.#options;
     const provenFromMs = clock.monotonicMs() - PROOF_MS_MAX;
-    const priorityOf = (id: string) => node.topology.value.priorityOf(id);
-    const others = members
-      .flatMap(({ nodeId, matched }) => {
-        const report = this.links.reportOf(nodeId);
-        const isAble = report?.isFit === true && report.atMs >= provenFromMs;
-        return isAble ? [{ nodeId, matched, mayLead: !report.isOnProbation }] : [];
-      })
-      .sort(
-        (a, b) =>
-          comparePriorities(priorityOf(a.nodeId), priorityOf(b.nodeId)) || b.matched - a.matched,
-      );
-    return findSuccessor({
+    const others = members.flatMap(({ nodeId, matched }) => {
+      const report = this.#fitReportOf(nodeId);
+      return report ? [{ nodeId, matched, mayLead: !report.isOnProbation }] : [];
+    });
+    return possibleSuccessors({
       membership: node.document!,
       nodeId: node.identity.nodeId,
       isAble: hasKeptUp && this.#fitness().isFit,
@@ -233,9 +230,8 @@ export class StepDownPolicy {
   }
 
   #fitness(): Fitness {
-    const { node, clock } = this.#options;
-    const { member, store, checkpoints, orphan } = node;
-    const isOnProbation = clock.monotonicMs() < this.#probationEndMs;
+    const { candidacy, member, store, checkpoints, orphan } = this.#options.node;
+    const isOnProbation = candidacy.has("lossy links");
     if (member === undefined) return { isFit: false, hasBacklog: false, isOnProbation };
     const { isMember, isComplete, durable, last } = member.status();
     const hasLog = isComplete && member.fork === undefined && !member.doubt.isOutdated;

@@ -1,4 +1,4 @@
-/** Decides whether another member could be elected without this one, and could then commit long frames. */
+/** Finds the members that could be elected without this one, and could then commit long frames. */
 
 import { type Membership, sealQuorum } from "../replication/quorum.ts";
 
@@ -15,21 +15,20 @@ export interface SuccessorView {
   readonly nodeId: string;
   /** True if this node could take the successor's frames. */
   readonly isAble: boolean;
-  /** The other able members, the preferred ones first. */
+  /** The other able members. */
   readonly others: readonly AbleMember[];
   /** Returns true if a long message has passed a moment ago. */
   passes(from: string, to: string): boolean;
 }
 
-/** Returns the first member that could do so; undefined if there is none. */
-export function findSuccessor(view: SuccessorView): string | undefined {
+export function possibleSuccessors(view: SuccessorView): AbleMember[] {
   const { membership, others, passes } = view;
   // This node's log may be the longest, and no claimant could fetch it. So the others must be a seal quorum by themselves.
-  if (others.length < sealQuorum(membership)) return undefined;
+  if (others.length < sealQuorum(membership)) return [];
   const ableIds = [...others.map(({ nodeId }) => nodeId), ...(view.isAble ? [view.nodeId] : [])];
-  return others.find(({ nodeId, mayLead, matched }) => {
+  return others.filter(({ nodeId, mayLead, matched }) => {
     const reached = ableIds.filter((id) => id !== nodeId && passes(nodeId, id));
     const canFetch = others.every((each) => each.matched <= matched || passes(each.nodeId, nodeId));
     return mayLead && canFetch && 1 + reached.length >= membership.writeQuorum;
-  })?.nodeId;
+  });
 }

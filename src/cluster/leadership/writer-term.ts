@@ -42,7 +42,7 @@ export interface WriterTermOptions {
   readonly requests: MoveRequests;
   readonly reader: Pick<TopologyReader, "setServing" | "noteSets">;
   readonly modeChange: Pick<ModeChange, "serve" | "stop">;
-  readonly candidacy: Pick<Candidacy, "beginTerm" | "endTerm">;
+  readonly candidacy: Pick<Candidacy, "beginTerm" | "endTerm" | "handOver">;
   readonly spreader: Pick<Spreader, "beginTerm" | "endTerm" | "onHandoverEnd">;
   readonly checkpoints: Pick<Checkpoints, "serve" | "leaveStore">;
   /** Undefined without backup-to. */
@@ -93,7 +93,7 @@ export class WriterTerm {
     this.#balance.serve();
     candidacy.beginTerm(member, epoch);
     if (this.#options.isStopped()) return;
-    this.#options.spreader.beginTerm(member);
+    this.#options.spreader.beginTerm({ member, candidacy });
     const first = document()!;
     store.housekeeping.throttle.healing = checkpoints.serve({
       clock,

@@ -53,7 +53,7 @@ export interface MemberStatus {
   readonly isWriterGone: boolean;
   /** The other members and learners; of a writer only. */
   readonly peers: readonly PeerStatus[];
-  /** The member that a handover would choose, if it could take over at once; of a writer only. */
-  readonly successor?: string | undefined;
+  /** The members that could take over at once, the best by priority and log first; of a writer only. */
+  readonly successors: readonly string[];
   readonly takeovers: Takeovers;
 }

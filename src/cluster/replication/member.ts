@@ -169,7 +169,7 @@ export class Member {
       writerHeardMs: this.#suspicion.heardMs,
       isWriterGone: this.#suspicion.isDisconnected,
       peers: this.#writer?.peers ?? [],
-      successor: this.#writer?.readySuccessor(nowMs),
+      successors: this.#writer?.readySuccessors(nowMs) ?? [],
       takeovers: { handovers: this.#handovers, failovers: this.#failovers },
     };
   }

@@ -197,10 +197,11 @@ export class Writer {
     this.#context.out.push({ type: "serve", epoch: this.epoch });
   }
 
-  /** Returns the member that a handover would choose, if it could take over at once. */
-  readySuccessor(nowMs: number): string | undefined {
-    const best = this.#bestSuccessor(nowMs);
-    return best !== undefined && this.#isNear(best, nowMs) ? best.nodeId : undefined;
+  /** Returns the members that could take over at once, in the order in which a handover would choose them. */
+  readySuccessors(nowMs: number): string[] {
+    return this.#rankSuccessors(nowMs)
+      .filter((peer) => this.#isNear(peer, nowMs))
+      .map(({ nodeId }) => nodeId);
   }
 
   /** Starts a handover; why it cannot, or undefined. */
@@ -211,7 +212,7 @@ export class Writer {
   ): string | undefined {
     if (this.#phase !== "serving" || this.#handover !== undefined)
       return "this node is not a serving writer";
-    const successor = wanted ?? this.#bestSuccessor(nowMs)?.nodeId;
+    const successor = wanted ?? this.#rankSuccessors(nowMs)[0]?.nodeId;
     const members = this.#document().members;
     if (successor === undefined || !members.some((each) => each.nodeId === successor))
       return "no other member can take over";
@@ -355,7 +356,7 @@ export class Writer {
   }
 
   /** A member that is far behind comes last, whatever its priority: writes wait until the successor has caught up. */
-  #bestSuccessor(nowMs: number): Progress | undefined {
+  #rankSuccessors(nowMs: number): Progress[] {
     const { options } = this.#context;
     const alive = this.#document()
       .members.map((member) => this.#listed(member))
@@ -365,7 +366,7 @@ export class Writer {
     return alive.toSorted(
       (a, b) =>
         farness(a) - farness(b) || byPriority(options, a.nodeId, b.nodeId) || b.durable - a.durable,
-    )[0];
+    );
   }
 
   #isNear({ state, durable, lastGainMs }: Progress, nowMs: number): boolean {

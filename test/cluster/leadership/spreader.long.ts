@@ -132,7 +132,7 @@ test("writers without the directive let their turns pass", () => {
 const OBSTACLES: Record<string, (cluster: SharedCluster) => () => void> = {
   "its disk is sick"(cluster) {
     const set = (isSick: boolean) => {
-      for (const { node } of cluster.on("a")) node!.candidacy.setSick(isSick);
+      for (const { node } of cluster.on("a")) node!.candidacy.report("corrupt disk", isSick);
     };
     set(true);
     return () => set(false);

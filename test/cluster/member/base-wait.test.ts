@@ -193,14 +193,14 @@ test("A replica that is elected while it waits hands over to a sound one, and he
   const { writer } = set;
   const [sick, sound] = set.replicas as [Machine, Machine];
   // As if it had met the patch only after its election.
-  const setSick = spyOn(sick.node!.candidacy, "setSick").mockReturnValue();
+  const report = spyOn(sick.node!.candidacy, "report").mockReturnValue();
   set.spoilBase(sick, "EIO");
   set.change();
   set.switchOff(writer);
   sound.node!.candidacy.configure({ priority: 100, isManualOnly: true });
   set.runUntil("an election", () => sick.node!.member!.role === "writer", 20_000);
   expect(isWaiting(sick)).toBe(true);
-  setSick.mockRestore();
+  report.mockRestore();
   sound.node!.candidacy.configure({ priority: 100, isManualOnly: false });
   set.runUntil("a handover", () => set.writer === sound, 10_000);
   set.runUntil("a copy", () => !isWaiting(sick));

@@ -113,7 +113,7 @@ test.each<[Priorities, number, string]>([
   [{ w: 0 }, 10, "w"],
 ])("with %j and b at frame %d of 2000, a writer hands over to %s", (priorities, durable, to) => {
   const { member, clock, step, acknowledge } = serving(priorities, durable);
-  expect(member.status(clock.nowMs).successor).toBe(to);
+  expect(member.status(clock.nowMs).successors[0]).toBe(to);
   const actions = [...step({ type: "handover", successor: undefined }), ...acknowledge("b", 2000)];
   expect(actions).toContainEqual({ type: "send", to, message: { type: "handover", epoch: 2 } });
 });
@@ -125,5 +125,5 @@ test("a preferred member that answers but stores nothing more is no successor", 
     acknowledge("w", 2000);
     acknowledge("b", 1990);
   }
-  expect(member.status(clock.nowMs).successor).toBe("w");
+  expect(member.status(clock.nowMs).successors).toEqual(["w"]);
 });
