@@ -67,7 +67,7 @@ async function startNode(config: Config, parts: NodeParts): Promise<RunningNode>
   const [{ clusterSettings }, { openCoordinator }, { ClusterServer }] = await Promise.all([
     import("./app/node/cluster-settings.ts"),
     import("./app/node/open-coordinator.ts"),
-    import("./app/node/cluster-server.ts"),
+    import("./app/cluster/cluster-server.ts"),
   ]);
   passRedisFiles(parts);
   const { clock, logger, host } = parts;

@@ -68,7 +68,7 @@ class ThreeNodes extends LargeCluster {
     return this.resultOf("all keys", this.data.read(machine.node!.store));
   }
 
-  /** Starts the node again once if it cannot open its store again, as app/node/cluster-server.ts does. */
+  /** Starts the node again once if it cannot open its store again, as app/cluster/cluster-server.ts does. */
   supervise(machine: Machine): void {
     this.onExit = (process, error) => {
       if (

@@ -27,7 +27,7 @@ import { TurnExecutor } from "../../lsm/worker/turn-executor.ts";
 import type { Server } from "../../server/server.ts";
 import { configureGateway } from "../gateway/gateway-config.ts";
 import { GatewayServer } from "../gateway/gateway-server.ts";
-import { ClusterServer } from "../node/cluster-server.ts";
+import { ClusterServer } from "../cluster/cluster-server.ts";
 import { nodeSettings } from "../node/cluster-settings.ts";
 import { divideMemory } from "../node/memory-plan.ts";
 import type { NodeParts } from "../node/node-parts.ts";

@@ -10,7 +10,7 @@ import type { ClusterMode } from "../../cluster/coordination/documents.ts";
 import { MemoryCoordinator } from "../../cluster/coordination/memory-coordinator.ts";
 import { MemoryEnsemble } from "../../cluster/coordination/memory-ensemble.ts";
 import type { Server } from "../../server/server.ts";
-import { ClusterServer } from "../node/cluster-server.ts";
+import { ClusterServer } from "../cluster/cluster-server.ts";
 import { nodeSettings } from "../node/cluster-settings.ts";
 import { type ScratchOptions, type ScratchStages, scratchParts } from "./scratch-server.ts";
 

@@ -1,6 +1,6 @@
 /** When progress becomes heartbeats, and when a step is refused for its length. */
 import { expect, test } from "bun:test";
-import { giveSignsOfLife } from "../../../src/app/node/signs-of-life.ts";
+import { giveSignsOfLife } from "../../../src/app/cluster/signs-of-life.ts";
 import { countBytes, countWork } from "../../../src/base/progress.ts";
 
 /** Works for `count` times `gapMs`. Returns the number of heartbeats, and the times of the refusals. */

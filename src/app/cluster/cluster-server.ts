@@ -51,23 +51,23 @@ import {
   onSecretChange,
   refuseLoginsWithoutSecret,
 } from "../shared/cluster-secret.ts";
-import { watchBackup } from "./backup-watch.ts";
+import { watchBackup } from "../node/backup-watch.ts";
 import {
   announcedSentinelPort,
   type NodeSettings,
   preferenceOf,
   requireCopies,
-} from "./cluster-settings.ts";
-import { MemoryKeeper } from "./memory-keeper.ts";
-import { divideMemory } from "./memory-plan.ts";
-import { type NodeParts, type RunningNode, serverOptions, storeOptions } from "./node-parts.ts";
-import { openArchiver } from "./open-archiver.ts";
-import { zookeeperLogins } from "./open-coordinator.ts";
-import { inspectOwnData } from "./own-data.ts";
-import { originOf } from "./server-backup.ts";
-import { SetBackup } from "./set-backup.ts";
+} from "../node/cluster-settings.ts";
+import { MemoryKeeper } from "../node/memory-keeper.ts";
+import { divideMemory } from "../node/memory-plan.ts";
+import { type NodeParts, type RunningNode, serverOptions, storeOptions } from "../node/node-parts.ts";
+import { openArchiver } from "../node/open-archiver.ts";
+import { zookeeperLogins } from "../node/open-coordinator.ts";
+import { inspectOwnData } from "../node/own-data.ts";
+import { originOf } from "../node/server-backup.ts";
+import { SetBackup } from "../node/set-backup.ts";
 import { giveSignsOfLife } from "./signs-of-life.ts";
-import { NodeUsers } from "./stored-users.ts";
+import { NodeUsers } from "../node/stored-users.ts";
 
 const SECRET_OPTIONAL =
   "cluster-secret-optional yes: any process that reaches the peer port is accepted as a node. Remove the directive once all nodes and gateways have the secret";
