@@ -6,51 +6,33 @@
  *
  * When this node steps down, its store changes: the server pauses, the store is opened again, and pending commands go to the
  * next writer.
+ *
+ * This file has the order of the start and the stop. Its neighbours have the watchers, the warnings and the adapter for routing.
  */
 
 import type { Archiver } from "../../backup/archiver/archiver.ts";
-import type { Timer } from "../../base/clock.ts";
 import { type Logger, UNLOGGED } from "../../base/logger.ts";
-import { hostNames } from "../../base/net/host-names.ts";
 import { knowsSecretLogin } from "../../base/record/formats.ts";
 import type { Coordinator } from "../../cluster/coordination/coordinator.ts";
-import { EnsembleWatch, type WatchedEnsemble } from "../../cluster/coordination/ensemble-watch.ts";
+import type { WatchedEnsemble } from "../../cluster/coordination/ensemble-watch.ts";
 import { SecretKeeper } from "../../cluster/coordination/secret-keeper.ts";
 import type { CurrentTopology } from "../../cluster/current-topology.ts";
-import type { SetShape } from "../../cluster/formation/placement.ts";
-import { FullDiskWatch } from "../../cluster/leadership/full-disk.ts";
-import { SickDiskWatch } from "../../cluster/leadership/sick-disk.ts";
-import { StepDownPolicy } from "../../cluster/leadership/step-down-policy.ts";
-import { CommitTrial } from "../../cluster/links/commit-trial.ts";
 import { ClusterNode } from "../../cluster/node/cluster-node.ts";
-import { logOutages, outageCauses } from "../../cluster/node/outage.ts";
-import { CHANGE_LOOK_MS, PrimaryChanges } from "../../cluster/node/primary-changes.ts";
-import { ReplicationView } from "../../cluster/node/replication-view.ts";
 import { TransportPeers } from "../../cluster/node/transport-peers.ts";
 import { readKept } from "../../cluster/orphan/kept-documents.ts";
-import type { ReplicationOptions } from "../../cluster/replication/options.ts";
 import { isDamage } from "../../cluster/start/damaged-start.ts";
 import { usageOf } from "../../cluster/start/unused-directory.ts";
-import type { TopologySet } from "../../cluster/topology.ts";
-import { nodesOf } from "../../cluster/topology.ts";
 import { SocketTransport } from "../../cluster/transport/socket-transport.ts";
 import { WatchedTransport } from "../../cluster/transport/watched-transport.ts";
 import { DKV_VERSION } from "../../commands/shared/version.ts";
 import { readConfiguredUsers } from "../../execution/access/configured-users.ts";
-import type { Authority } from "../../execution/node-authority.ts";
 import { Replicaof } from "../../migration/load/replicaof.ts";
 import type { RoutedNode } from "../../routing/forward-unit.ts";
-import { ServedSets } from "../../routing/served-sets.ts";
 import { SlotArrivals } from "../../routing/slot-arrivals.ts";
 import { LinkedGateways } from "../../server/gateways/linked-gateways.ts";
 import { PeerForwarding } from "../../server/peers/peer-forwarding.ts";
 import { NodeSentinel } from "../../server/sentinel/node-sentinel.ts";
 import { Server } from "../../server/server.ts";
-import {
-  linkSecrets,
-  onSecretChange,
-  refuseLoginsWithoutSecret,
-} from "../shared/cluster-secret.ts";
 import { watchBackup } from "../node/backup-watch.ts";
 import {
   announcedSentinelPort,
@@ -60,29 +42,32 @@ import {
 } from "../node/cluster-settings.ts";
 import { MemoryKeeper } from "../node/memory-keeper.ts";
 import { divideMemory } from "../node/memory-plan.ts";
-import { type NodeParts, type RunningNode, serverOptions, storeOptions } from "../node/node-parts.ts";
+import {
+  type NodeParts,
+  type RunningNode,
+  serverOptions,
+  storeOptions,
+} from "../node/node-parts.ts";
 import { openArchiver } from "../node/open-archiver.ts";
 import { zookeeperLogins } from "../node/open-coordinator.ts";
 import { inspectOwnData } from "../node/own-data.ts";
 import { originOf } from "../node/server-backup.ts";
 import { SetBackup } from "../node/set-backup.ts";
-import { giveSignsOfLife } from "./signs-of-life.ts";
 import { NodeUsers } from "../node/stored-users.ts";
+import {
+  linkSecrets,
+  onSecretChange,
+  refuseLoginsWithoutSecret,
+} from "../shared/cluster-secret.ts";
+import { ClusterWarnings } from "./cluster-warnings.ts";
+import { ClusterWatchers } from "./cluster-watchers.ts";
+import { routedNode } from "./routed-node.ts";
+import { giveSignsOfLife } from "./signs-of-life.ts";
 
-const SECRET_OPTIONAL =
-  "cluster-secret-optional yes: any process that reaches the peer port is accepted as a node. Remove the directive once all nodes and gateways have the secret";
-const SOME_IN_CLEAR =
-  "tls-cluster optional: replication and commands go in clear to nodes without TLS. Set tls-cluster yes once all nodes have optional";
 /**
  * The MEMBER file notes at the start whether a power failure may lose acknowledged writes, so the policy must not change.
  */
 const FIXED_POLICY = "a running node of a cluster keeps its appendfsync: restart it to change that";
-const OTHER_SHAPE =
-  "its replica set was formed with other values of replication-factor and write-quorum, and keeps them";
-const GROWING =
-  "its replica set began with one directory and has not reached its write quorum: an answered write can be lost with that directory. Start the other nodes with empty directories";
-const SERVES_STALE =
-  "replica-serve-stale-data is yes: a replica that does not hear its primary answers READONLY connections with old data, and client libraries send READONLY unasked. Remove the directive, or add replica-reads confirmed";
 const LEFT =
   "has left its replica set by CLUSTER LEAVE: it removes its data and restarts as a spare";
 const CANNOT_REOPEN = "cannot open its damaged data again: restarting. Check this node's disk";
@@ -94,15 +79,8 @@ const LAST_ARCHIVE_MS = 2000;
 /** Once a sync takes this share of cluster-writer-timeout, even a write to the page cache may wait for the device. */
 const LOADED_DISK_SHARE = 1 / 4;
 
-type Copies = Pick<SetShape, "replicationFactor" | "writeQuorum">;
-
-function copiesOf({ replicationFactor, writeQuorum }: Copies): Copies {
-  return { replicationFactor, writeQuorum };
-}
-
 export class ClusterServer implements RunningNode {
   readonly #parts: NodeParts;
-  readonly #shape: SetShape;
   readonly #log: Logger;
   /** Logs no warnings: the server does that when it reads the users. */
   readonly #configuredUsers = () => readConfiguredUsers(this.#parts.config, () => undefined);
@@ -114,33 +92,21 @@ export class ClusterServer implements RunningNode {
   #keeper: MemoryKeeper | undefined = undefined;
   #transport!: WatchedTransport;
   #sockets!: SocketTransport;
-  #outageLog: Timer | undefined = undefined;
   #peers!: TransportPeers;
   #forwarding!: PeerForwarding;
-  #servedSets!: ServedSets;
   #arrivals!: SlotArrivals;
   #users!: NodeUsers;
-  #changes!: PrimaryChanges;
-  #changeLooks: Timer | undefined = undefined;
-  #fullDisk!: FullDiskWatch;
-  #sickDisk!: SickDiskWatch;
-  #stepDownPolicy!: StepDownPolicy;
-  #commitTrial!: CommitTrial;
+  #watchers!: ClusterWatchers;
   /** Undefined without a sentinel-port. */
   #sentinel: NodeSentinel | undefined = undefined;
   /** Undefined without backup-to. */
   #archiver: Archiver | undefined = undefined;
-  /** Undefined if the metadata is not in ZooKeeper. */
-  #ensemble: EnsembleWatch | undefined = undefined;
   /** Undefined if the coordinator has no access control. */
   #secretKeeper: SecretKeeper | undefined = undefined;
-  #hasCompared = false;
-  #isGrowing = false;
   /** True from a step-down, or the installation of a copy, until the next store is open. */
   #isChangingStore = false;
 
-  private constructor(parts: NodeParts, shape: SetShape) {
-    this.#shape = shape;
+  private constructor(parts: NodeParts) {
     this.#parts = parts;
     this.#gateways = new LinkedGateways(parts.config, parts.clock);
     this.#log = parts.logger.child("cluster");
@@ -156,12 +122,11 @@ export class ClusterServer implements RunningNode {
     coordinator: Coordinator,
     ensemble?: WatchedEnsemble,
   ): Promise<ClusterServer> {
-    const node = new ClusterServer(parts, settings.shape);
+    const node = new ClusterServer(parts);
     await node.#start(settings, coordinator);
-    if (ensemble !== undefined) node.#watchEnsemble(ensemble, settings.announced.host);
+    node.#watch(settings, ensemble);
     if (coordinator.protect !== undefined) node.#keepSecret(coordinator.protect.bind(coordinator));
-    const guarded = node.#node.orphan.coordinator;
-    await node.#serve(guarded, node.#serverNode(guarded, settings.replication));
+    await node.#serve(node.#node.orphan.coordinator, node.#routedNode());
     node.#node.orphan.lost.then(() => node.#restartIfUnformed()).catch(parts.onFatal);
     return node;
   }
@@ -188,15 +153,8 @@ export class ClusterServer implements RunningNode {
     this.#sentinel?.stop();
     this.#keeper?.stop();
     this.#endSigns?.();
-    this.#outageLog?.cancel();
-    this.#changeLooks?.cancel();
-    this.#servedSets.stop();
-    this.#fullDisk.stop();
-    this.#sickDisk.stop();
-    this.#ensemble?.stop();
+    this.#watchers.stop();
     this.#secretKeeper?.stop();
-    this.#stepDownPolicy.stop();
-    this.#commitTrial.stop();
     this.#node.candidacy.withdraw();
     this.#node.spreader.stop();
     // The successor would continue the archive, but all nodes may be stopping.
@@ -235,10 +193,8 @@ export class ClusterServer implements RunningNode {
     const founderLog = await inspectOwnData(storeOptions(this.#parts), shape.mode ?? "sharded");
     requireCopies(config, readKept({ fileSystem, directory, logger: UNLOGGED }));
     this.#parts.config.freeze("appendfsync", FIXED_POLICY);
-    this.#warnOf(settings);
-    this.#warnOfOpenLinks(settings);
-    if (config.get("replica-serve-stale-data") && !config.isSet("replica-reads"))
-      this.#log.warn({}, SERVES_STALE);
+    const warnings = new ClusterWarnings(settings, this.#log);
+    warnings.onStart(config);
     const archiver = await openArchiver(this.#parts, () => this.#node.orphan.coordinator);
     this.#archiver = archiver;
     this.#node = await ClusterNode.start({
@@ -291,33 +247,30 @@ export class ClusterServer implements RunningNode {
         onFollow: () => this.#adoptStore(),
         onDocument: (document, version) => {
           this.#gateways.onDocument({ document, version });
-          const { replicationFactor, writeQuorum, targetQuorum = writeQuorum } = document;
-          this.#compareShape(shape, { replicationFactor, writeQuorum: targetQuorum });
-          this.#noteGrowth(writeQuorum, targetQuorum);
+          warnings.onDocument(document);
         },
         onFatal: (error) => this.#onFatal(error),
       },
     });
-    this.#watchNode();
-    this.#watchLinks(replication);
+    this.#followDirectives();
+    this.#showLifeWhileBusy();
+    this.#arrivals = this.#slotArrivals();
     const { nodeId, clusterId } = this.#node.identity;
     archiver?.beginTrials({ nodeId, history: clusterId });
   }
 
-  #watchEnsemble(ensemble: WatchedEnsemble, announcedHost: string): void {
-    this.#ensemble = new EnsembleWatch({
+  #watch(settings: NodeSettings, ensemble: WatchedEnsemble | undefined): void {
+    this.#watchers = new ClusterWatchers({
+      parts: this.#parts,
+      settings,
       ensemble,
-      names: hostNames(),
-      clock: this.#parts.clock,
-      random: () => this.#fraction(),
-      nodeCount: () => this.topology.value.layout.nodes.size,
-      peerHosts: () => {
-        const { nodeId } = this.#node.identity;
-        const set = this.topology.value.setOf(nodeId);
-        const others = set === undefined ? [] : nodesOf(set).filter(({ id }) => id !== nodeId);
-        return others.map(({ host }) => host);
-      },
-      ownHosts: () => [announcedHost, ...this.#parts.host.addresses],
+      node: this.#node,
+      logger: this.#log,
+      transport: this.#transport,
+      trialPort: this.#peers.trials,
+      forwarder: this.#forwarding,
+      linkProblem: (nodeId) => this.#sockets.problemWith(nodeId),
+      fraction: () => this.#fraction(),
     });
   }
 
@@ -343,12 +296,16 @@ export class ClusterServer implements RunningNode {
     this.#secretKeeper = keeper;
   }
 
-  /** Starts the parts that follow the node's store and topology. */
-  #watchNode(): void {
-    const { clock, config } = this.#parts;
+  #followDirectives(): void {
+    const { config } = this.#parts;
     for (const name of ["replica-priority", "cluster-replica-no-failover"] as const)
       config.onChange(name, () => this.#node.candidacy.configure(preferenceOf(config)));
     config.onChange("cluster-spread-primaries", () => this.#node.spreader.look());
+  }
+
+  /** Keeps heartbeats and pings going within long turns, in which no timer runs. */
+  #showLifeWhileBusy(): void {
+    const { clock, config } = this.#parts;
     let renewedMs = 0;
     const showLife = (willPause = false): void => {
       if (this.#node.member?.role === "writer") this.#peers.repeatHeartbeats(willPause, renewedMs);
@@ -376,53 +333,6 @@ export class ClusterServer implements RunningNode {
         const peerCount = this.#node.member?.status().peers.length ?? 0;
         if (peerCount > 0) this.#node.store.refuseStep(refusal);
       },
-    });
-    this.#sickDisk = new SickDiskWatch({ node: this.#node, clock, logger: this.#log });
-    this.#servedSets = new ServedSets({
-      nodeId: this.#node.identity.nodeId,
-      topology: this.#node.topology,
-      forwarder: this.#forwarding,
-      clock,
-      linkTo: (nodeId) => this.#transport.link(nodeId, "forward"),
-    });
-    this.#arrivals = this.#slotArrivals();
-    this.#changes = new PrimaryChanges({
-      clock,
-      sets: () => this.topology.value.sets,
-      memberOf: ({ id }) => (id === this.#node.formerSetId ? this.#node.member : undefined),
-      isServed: (set) => this.#isServed(set),
-    });
-    this.#changeLooks = clock.every(CHANGE_LOOK_MS, () => void this.#changes.look());
-    this.#outageLog = logOutages(() => this.#outageCauses(), clock, this.#log);
-  }
-
-  #watchLinks({ lossMs }: ReplicationOptions): void {
-    const { clock, random } = this.#parts;
-    const parts = { node: this.#node, clock, random, logger: this.#log };
-    this.#stepDownPolicy = new StepDownPolicy({ ...parts, port: this.#peers.trials, lossMs });
-    this.#fullDisk = new FullDiskWatch({ ...parts, policy: this.#stepDownPolicy });
-    const { links } = this.#stepDownPolicy;
-    this.#commitTrial = new CommitTrial({ ...parts, links });
-    // A lost packet silences its connection, such as one with a forwarded write.
-    this.#transport.onSilent = (nodeId) => {
-      if (links.resultOf(nodeId)?.outcome === "passed") links.suspect();
-    };
-  }
-
-  #isServed(set: TopologySet): boolean {
-    const { member, formerSetId } = this.#node;
-    const lacksQuorum = member?.isServing === true && member.admission === "no-replicas";
-    return this.#servedSets.isServed(set) && !(lacksQuorum && set.id === formerSetId);
-  }
-
-  #outageCauses(): string[] {
-    const { orphan } = this.#node;
-    return outageCauses({
-      topology: this.topology,
-      shape: this.#shape,
-      hasSession: () => orphan.coordinator.session.state === "connected",
-      isServed: (set) => this.#isServed(set),
-      linkProblem: (nodeId) => this.#sockets.problemWith(nodeId),
     });
   }
 
@@ -462,14 +372,7 @@ export class ClusterServer implements RunningNode {
       cluster: node,
     });
     watchBackup(this.#archiver, this.#server.context);
-    const { trials } = this.#server.context;
-    trials.add("links", () => this.#stepDownPolicy.links.tryAll());
-    trials.add("commit", () => this.#commitTrial.run());
-    const ensemble = this.#ensemble;
-    if (ensemble !== undefined)
-      trials.add("zookeeper", async () => {
-        await Promise.all([ensemble.tryNames(), ensemble.lookNow("all")]);
-      });
+    this.#watchers.addTrials(this.#server.context.trials);
     this.#users = this.#nodeUsers(coordinator);
     await this.#users.start(this.#server.context.users, this.#node.orphan.lost);
     refuseLoginsWithoutSecret(config, this.#server.context.users);
@@ -530,47 +433,6 @@ export class ClusterServer implements RunningNode {
     return this.#server.suspend();
   }
 
-  /** Logs which failures the configured number of copies does not cover. */
-  #warnOf({ shape }: NodeSettings): void {
-    const { replicationFactor, writeQuorum } = shape;
-    if (replicationFactor === 1) {
-      this.#log.warn(
-        { replicationFactor },
-        "no replicas: what is on a lost disk is lost, and no other node can take over",
-      );
-    } else if (writeQuorum === 1) {
-      this.#log.warn(
-        { replicationFactor, writeQuorum },
-        "a write that was answered can be lost with its primary, and a failed primary is not replaced automatically",
-      );
-    }
-  }
-
-  #warnOfOpenLinks({ peerTls, peerAddress }: NodeSettings): void {
-    const fields = { port: peerAddress.port };
-    if (this.#parts.config.get("cluster-secret-optional")) this.#log.warn(fields, SECRET_OPTIONAL);
-    if (peerTls?.secondPort !== undefined) this.#log.warn(fields, SOME_IN_CLEAR);
-  }
-
-  /** Warns once if the replica set was formed with other values than are configured now: these apply to new sets only. */
-  #compareShape(configured: Copies, formed: Copies): void {
-    const isSame =
-      configured.replicationFactor === formed.replicationFactor &&
-      configured.writeQuorum === formed.writeQuorum;
-    if (isSame || this.#hasCompared) return;
-    this.#hasCompared = true;
-    this.#log.warn({ configured: copiesOf(configured), formed: copiesOf(formed) }, OTHER_SHAPE);
-  }
-
-  /** Logs that a set has less than its write quorum since it began with one directory, and when that ends. */
-  #noteGrowth(writeQuorum: number, targetQuorum: number): void {
-    const isGrowing = writeQuorum < targetQuorum;
-    if (isGrowing === this.#isGrowing) return;
-    this.#isGrowing = isGrowing;
-    if (isGrowing) this.#log.warn({ writeQuorum, targetQuorum }, GROWING);
-    else this.#log.info({ writeQuorum }, "its replica set has reached its write quorum");
-  }
-
   #openPeerPort(
     identity: ClusterNode["identity"],
     { peerAddress: address, otherPeerHosts: otherHosts, peerTls }: NodeSettings,
@@ -626,28 +488,15 @@ export class ClusterServer implements RunningNode {
     return undefined;
   }
 
-  #replication(coordinator: Coordinator, replication: ReplicationOptions): ReplicationView {
-    const node = this.#node;
-    return new ReplicationView({
-      coordinator,
-      replication,
-      nodeId: node.identity.nodeId,
-      clock: this.#parts.clock,
-      topology: node.topology,
-      member: () => node.member,
-      document: () => node.document,
-      checkpoints: () => node.checkpoints,
-      isSpare: () => node.isSpare,
-      links: () => this.#stepDownPolicy.status,
-      commitTrial: () => this.#commitTrial.status,
-      findings: () => node.findings,
-      changingSets: () => this.#changes.look(),
-      ensemble: this.#ensemble,
-      outage: () => ({
-        causes: this.#outageCauses(),
-        clusterId: node.identity.clusterId,
-        zookeeper: this.#parts.config.get("zookeeper"),
-      }),
+  #routedNode(): RoutedNode {
+    return routedNode({
+      node: this.#node,
+      watchers: this.#watchers,
+      transport: this.#transport,
+      forwarder: this.#forwarding,
+      gateways: this.#gateways,
+      arrivals: this.#arrivals,
+      leaveSet: () => this.#leaveSet(),
     });
   }
 
@@ -663,61 +512,5 @@ export class ClusterServer implements RunningNode {
       servesStale: () =>
         node.member?.hearsWriter !== true && config.get("replica-serve-stale-data"),
     });
-  }
-
-  #serverNode(coordinator: Coordinator, replication: ReplicationOptions): RoutedNode {
-    const node = this.#node;
-    return {
-      id: node.identity.nodeId,
-      topology: node.topology,
-      forwarder: this.#forwarding,
-      gateways: this.#gateways,
-      authority: this.#authority(),
-      readIndex: node.readIndex,
-      replication: this.#replication(coordinator, replication),
-      moves: this.#moveControl(),
-      handOver: (successor, timeoutMs) => this.#node.member?.handOver(successor, timeoutMs),
-      abortHandover: () => this.#node.member?.abortHandover(),
-      requestHandover: () => node.commands.requestHandover(),
-      takeOver: (without) => node.commands.takeOver(without),
-      forgetNode: (nodeId) => node.commands.forgetNode(nodeId),
-      recovery: node.orphan,
-      joinSet: (setId, isDry) => node.commands.joinSet(setId, isDry),
-      leaveSet: () => this.#leaveSet(),
-      changeMode: (mode) => node.commands.changeMode(mode),
-      links: () => this.#transport.links(),
-      isLostWriter: (nodeId) => this.#servedSets.isLostWriter(nodeId),
-      unservedMs: (set) => this.#servedSets.unservedMs(set),
-      isHeld: (slot) => node.mover?.isHeld(slot) === true || this.#arrivals.isAwaited(slot),
-      heldSlotsChanged: () => node.mover!.heldSlotsChanged(),
-    };
-  }
-
-  #moveControl(): RoutedNode["moves"] {
-    const requests = this.#node.moveRequests;
-    return {
-      move: (slots, setId, isDry) => requests.move(slots, setId, isDry),
-      rebalance: (weights, isDry) => requests.rebalance(weights, isDry),
-      drain: (setId, isDry) => requests.drain(setId, isDry),
-      list: () => requests.list(),
-      abort: (id) => requests.abort(id),
-      progress: () => this.#node.mover?.progress,
-    };
-  }
-
-  #authority(): Authority {
-    const node = this.#node;
-    return {
-      get isServing() {
-        return node.member?.isServing === true;
-      },
-      get admission() {
-        return node.member?.admission ?? "not-writer";
-      },
-      get isLeaseValid() {
-        return node.member?.isLeaseValid === true;
-      },
-      confirm: () => node.member?.confirm() ?? Promise.resolve(false),
-    };
   }
 }
