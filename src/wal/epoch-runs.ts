@@ -102,7 +102,7 @@ export class EpochRuns {
   }
 
   /** Returns true if the file was damaged, and has been written again. */
-  mend(fileSystem: FileSystem, directory: string): boolean {
+  repair(fileSystem: FileSystem, directory: string): boolean {
     if (this.#storedCount === 0 || this.#isWriting) return false;
     const path = `${directory}/${EPOCHS_FILE}`;
     if (!isDamagedFile(fileSystem, path, () => readEpochs(fileSystem, directory))) return false;

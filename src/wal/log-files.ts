@@ -162,8 +162,8 @@ export class LogFiles {
     return count;
   }
 
-  mendEpochs(): boolean {
-    return this.#epochs.mend(this.#fileSystem, this.#directory);
+  repairEpochs(): boolean {
+    return this.#epochs.repair(this.#fileSystem, this.#directory);
   }
 
   /** Stores the epochs of the frames before `firstIndex` in the background. Returns undefined if they are stored. */

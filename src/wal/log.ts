@@ -169,8 +169,8 @@ export class Log {
   }
 
   /** Returns true if the file EPOCHS was damaged, and has been written again. */
-  mendEpochs(): boolean {
-    return this.#files.mendEpochs();
+  repairEpochs(): boolean {
+    return this.#files.repairEpochs();
   }
 
   get #position(): LogPosition {

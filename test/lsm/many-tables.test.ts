@@ -58,7 +58,7 @@ test("a step of the scrub reads few of 600 tables, and a round verifies each onc
   const verified = [];
   spyOn(lsm.corruption, "scrub").mockImplementation(({ id }) => verified.push(id));
   const options = { fileSystem, directory: "/store", clock: { wallMs: () => 1000 } };
-  const scrub = new Scrub({ lsm, options, identity: { mend: () => false } });
+  const scrub = new Scrub({ lsm, options, identity: { repair: () => false } });
   const read = watch(lsm.tables);
   for (let round = 0; round < 2; round++) {
     scrub.start();

@@ -216,7 +216,7 @@ export class ClusterServer implements RunningNode {
       logger: this.#log,
       store: {
         ...storeOptions(this.#parts),
-        scrubbedFiles: { USERS: () => this.#users?.mendFile() ?? false },
+        scrubbedFiles: { USERS: () => this.#users?.repairFile() ?? false },
         backup: archiver?.hold,
         spilledBytes: () => this.#server?.context.spill?.diskBytes ?? 0,
         onCommitted: () => this.#server?.onCommitted(),

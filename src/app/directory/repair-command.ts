@@ -76,7 +76,7 @@ export async function runRepair(
 /** Rethrows an error that is a bug. */
 function remedyFor(error: unknown): string {
   if (error instanceof StartupError) return "";
-  if (error instanceof CorruptionError) return ". No repair mends this damage: restore a copy";
+  if (error instanceof CorruptionError) return ". No repair fixes this damage: restore a copy";
   if (error instanceof DiskError) return ". Remove the cause, and run the same command again";
   throw error;
 }

@@ -16,7 +16,7 @@ import { type BackupPlace, backupPlace } from "../shared/backup-options.ts";
 import type { DkvSettings } from "./dkv-settings.ts";
 import type { Machine, NamedFile } from "./machine.ts";
 import { isWithin, LOOK_MS, type Service } from "./service.ts";
-import { MEND_MOUNT, NO_ANSWER, whyUnwritable } from "./storage.ts";
+import { FIX_MOUNT, NO_ANSWER, whyUnwritable } from "./storage.ts";
 
 const MOUNTS = "/proc/self/mountinfo";
 
@@ -107,7 +107,7 @@ async function visitDirectory(
   const path = machine.locate(directory.path);
   const about = `${directory.place}: ${directory.path}`;
   // A server starts without its repository, so a machine can be replaced while the file server is away.
-  const hanging = machineFinding("backup-unreadable", `${about} ${NO_ANSWER}`, MEND_MOUNT);
+  const hanging = machineFinding("backup-unreadable", `${about} ${NO_ANSWER}`, FIX_MOUNT);
   const unusable = (text: string, remedy: string) => ({
     findings: [machineFinding("backup-directory-unusable", text, remedy)],
   });

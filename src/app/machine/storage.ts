@@ -6,7 +6,7 @@ import type { Machine, NamedFile } from "./machine.ts";
 import { type DirectoryView, LOOK_MS, type Service } from "./service.ts";
 
 export const NO_ANSWER = `has not answered in ${LOOK_MS / 1000} s`;
-export const MEND_MOUNT = "Bring its file server back, or mount it again.";
+export const FIX_MOUNT = "Bring its file server back, or mount it again.";
 /** Prints nothing for a file that is missing: the code that reads the file knows whether it is needed. */
 const CAN_READ = `[ -r "$1" ] && echo yes || LC_ALL=C stat "$1" 2>&1 | grep -q 'No such file' || echo no`;
 
@@ -24,7 +24,7 @@ export async function checkReadable(
   ];
   const path = machine.locate(file.path);
   const answer = (await service.run("sh", "-c", CAN_READ, "sh", path))?.output.trim();
-  if (answer === undefined) return unreadable(NO_ANSWER, MEND_MOUNT);
+  if (answer === undefined) return unreadable(NO_ANSWER, FIX_MOUNT);
   if (answer === "") return [];
   const hiddenBy = service.hiddenBy(file.path);
   if (hiddenBy !== undefined)
@@ -78,7 +78,7 @@ export async function checkDirectory(
   const path = machine.locate(directory.path);
   const view = await service.viewDirectory(path, 2);
   if (view === undefined)
-    return [machineFinding("directory-unusable", `${about(directory)} ${NO_ANSWER}`, MEND_MOUNT)];
+    return [machineFinding("directory-unusable", `${about(directory)} ${NO_ANSWER}`, FIX_MOUNT)];
   const problem = whyUnwritable(directory, view, service);
   if (problem !== undefined) return [machineFinding("directory-unusable", ...problem)];
   if (mustExist && view.found !== path) {
@@ -104,7 +104,7 @@ export async function checkCreatable(
   ];
   const path = machine.locate(parent.path);
   const view = await service.viewDirectory(path, 0);
-  if (view === undefined) return unusable(`${about(parent)} ${NO_ANSWER}`, MEND_MOUNT);
+  if (view === undefined) return unusable(`${about(parent)} ${NO_ANSWER}`, FIX_MOUNT);
   if (view.found !== path)
     return unusable(
       `${about(parent)} is missing`,

@@ -36,13 +36,13 @@ export async function startStandalone(
   const stamps = new Stamps(parts);
   let firstStart = hasStore ? undefined : FirstStart.prepare(parts, () => stamps.renewNow(ALONE));
   let server: Server | undefined;
-  let mendUsers = () => false;
+  let repairUsers = () => false;
   const startMs = clock.monotonicMs();
   const options = {
     ...storeOptions(parts),
     spilledBytes: () => server?.context.spill?.diskBytes ?? 0,
     random: random(STORE_RANDOM_BYTES),
-    scrubbedFiles: { USERS: () => mendUsers() },
+    scrubbedFiles: { USERS: () => repairUsers() },
     backup: archiver?.hold,
     onCommitted: () => server?.onCommitted(),
   };
@@ -60,7 +60,7 @@ export async function startStandalone(
   const listening = new Server({ ...serverOptions(parts), store, onInput: () => keeper.wake() });
   server = listening;
   watchBackup(archiver, listening.context);
-  mendUsers = storeUsersInFile(parts, listening.context.users, logger.child("server"), (users) =>
+  repairUsers = storeUsersInFile(parts, listening.context.users, logger.child("server"), (users) =>
     backup?.keepUsers(users),
   );
   const stop = async (): Promise<void> => {

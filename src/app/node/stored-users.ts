@@ -96,7 +96,7 @@ function withKnownRules<T>(action: () => T): T {
 }
 
 /** Returns true if the file was damaged, and has been written again. */
-function mendFile({ fileSystem, directory }: Place, stored: StoredUsers | undefined): boolean {
+function repairFile({ fileSystem, directory }: Place, stored: StoredUsers | undefined): boolean {
   const read = () => readUsersFile(fileSystem, directory);
   if (stored === undefined || !isDamagedFile(fileSystem, `${directory}/${USERS_FILE}`, read))
     return false;
@@ -160,7 +160,7 @@ export function storeUsersInFile(
     onStored?.(lines);
   };
   users.store = { change: async (edit) => store(edit(users.lines)) };
-  return () => mendFile(place, stored);
+  return () => repairFile(place, stored);
 }
 
 export interface NodeUsersParts extends Place, Omit<ClusterUsersOptions, "install"> {
@@ -198,8 +198,8 @@ export class NodeUsers {
     return this.#cluster.held;
   }
 
-  mendFile(): boolean {
-    return mendFile(this.#parts, this.#copy);
+  repairFile(): boolean {
+    return repairFile(this.#parts, this.#copy);
   }
 
   /** Waits for the coordinator, or until `lost` shows that it lacks the cluster. Throws StartupError. */

@@ -11,7 +11,7 @@ import type { OwnRepository, RepositoryTrial, WriterProgress } from "./repositor
 import type { ArchiverOptions } from "./term.ts";
 
 const PAUSE_MS = 30_000;
-/** The pause after any other outcome than "ok". An operator who mends a fault sees the effect soon. */
+/** The pause after any other outcome than "ok". An operator who fixes a fault sees the effect soon. */
 const SHORT_PAUSE_MS = 5000;
 const WRITE_PAUSE_MS = 3_600_000;
 /** The repository counts as unreachable after this time, until it answers. */

@@ -6,7 +6,7 @@
  *     the pieces of the newest base         prune keeps the bases of the two highest generations
  *     the pieces of its own generation      left by an attempt that failed; prune deletes only pieces below the highest generation
  *
- * A piece of the newest base that is missing is sent under its old name, which mends all bases that share it.
+ * A piece of the newest base that is missing is sent under its old name, which repairs all bases that share it.
  * Any other piece is sent again under the new generation's name, which no deletion under way can have. If two writers send at
  * once, both rules hold until one of them is two generations ahead; commit() refuses the other's base then.
  */

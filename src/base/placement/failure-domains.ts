@@ -5,7 +5,7 @@
  * no other node.
  *
  * The *crowding* of some nodes counts the pairs of them in one zone, and then the pairs on one machine. Forming, joining, swapping
- * and mending all lower this one number, so none of them undoes the work of another.
+ * and `cluster mend` all lower this one number, so none of them undoes the work of another.
  */
 
 export interface NodePlace {

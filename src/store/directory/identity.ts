@@ -100,7 +100,7 @@ export class KeptIdentity {
   }
 
   /** Returns true if the file was damaged, and has been written again. */
-  mend(): boolean {
+  repair(): boolean {
     const path = `${this.#directory}/${IDENTITY_FILE}`;
     if (hasContent(this.#fileSystem, path, textOf(this.#identity))) return false;
     writeIdentity(this.#fileSystem, this.#directory, this.#identity);

@@ -139,10 +139,10 @@ export class Scrub {
     const { identity, log, lsm, options } = this.#parts;
     const others = options.scrubbedFiles && {
       ...options.scrubbedFiles,
-      EPOCHS: () => log.mendEpochs(),
+      EPOCHS: () => log.repairEpochs(),
     };
-    for (const [name, mend] of Object.entries({ IDENTITY: () => identity.mend(), ...others }))
-      ifDiskAllows(() => mend() && lsm.corruption.noteRepair(name, options.directory));
+    for (const [name, repair] of Object.entries({ IDENTITY: () => identity.repair(), ...others }))
+      ifDiskAllows(() => repair() && lsm.corruption.noteRepair(name, options.directory));
     if (others !== undefined) this.#keptLog.start();
   }
 

@@ -85,7 +85,7 @@ export function packageSteps(
   ];
 }
 
-/** These findings hold on an empty machine, too: the package mends none of them. */
+/** These findings hold on an empty machine, too: the package fixes none of them. */
 const WITHOUT_PACKAGE: readonly MachineFindingName[] = [
   "folder-incomplete",
   "settings-refused",
@@ -103,7 +103,7 @@ const isBackupNew = ({ machine, state }: MachineChange) =>
   installedSettings(state).get("backup-to") !== machine.settings.get("backup-to");
 
 /** Returns true if the steps before the machine's check may end the finding. */
-function isMendedFirst({ name }: MachineFinding, change: MachineChange): boolean {
+function isFixedFirst({ name }: MachineFinding, change: MachineChange): boolean {
   if (change.state.version === undefined) return !WITHOUT_PACKAGE.includes(name);
   return name === "backup-directory-unusable" && isBackupNew(change);
 }
@@ -128,7 +128,7 @@ export async function requireStartable(
       needsPackage ? debian : undefined,
     );
     for (const each of obstaclesAmong(findings, context))
-      if (!isMendedFirst(each, change)) obstacles.push(findingText(each));
+      if (!isFixedFirst(each, change)) obstacles.push(findingText(each));
   }
   if (obstacles.length > 0)
     throw new ToolError(obstacles.join("\n"), {

@@ -233,7 +233,7 @@ function runsNode({ services }: MachineFolder, state: MachineState | undefined):
   });
 }
 
-/** Throws ToolError if the folder has a secret that no running node has. A single machine that differs is mended. */
+/** Throws ToolError if the folder has a secret that no running node has. A single machine that differs is corrected. */
 export async function requireSameSecrets(context: ProcedureContext): Promise<void> {
   const { folder, states } = context;
   const running = folder.machines.filter((it) => runsNode(it, states.get(it.host)));

@@ -22,7 +22,7 @@ import type { RotateContext, Rotation } from "./rotation.ts";
 const PEM = /-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----\r?\n?/g;
 const BUNDLE = /(^|\/)(zookeeper-)?ca\.pem$/;
 const NAME = /^(\*\.)?([a-z\d_][a-z\d_-]*\.)*(?!\d+$)[a-z\d_][a-z\d_-]*$/i;
-const MENDS = ["certificate-expiring", "zookeeper-certificate-expiring"];
+const FIXES = ["certificate-expiring", "zookeeper-certificate-expiring"];
 
 /** Throws ToolError if the file is missing or damaged. */
 function parsed<T>(folder: ClusterFolder, file: string, parse: (text: string) => T): T {
@@ -103,7 +103,7 @@ const inForce: InForce = ({ files }, fields) => {
 
 export const CERTIFICATES: Rotation = {
   name: "certificates",
-  mends: MENDS,
+  fixes: FIXES,
   inForce,
   requireStart,
   requireSameWish({ folder, flags }) {
@@ -152,7 +152,7 @@ const hasOwnEnsemble = (folder: ClusterFolder) => folder.machinesWith("zookeeper
 
 export const CA: Rotation = {
   name: "ca",
-  mends: MENDS,
+  fixes: FIXES,
   inForce,
   requireStart,
   rounds: [

@@ -60,8 +60,8 @@ export interface Rotation {
     /** Default: always. */
     isNeeded?(folder: ClusterFolder): boolean;
   };
-  /** Findings that the rotation mends, so they stop no step. */
-  readonly mends?: readonly string[];
+  /** Findings that the rotation fixes, so they stop no step. */
+  readonly fixes?: readonly string[];
   /** Undefined if nodes keep nothing of it in memory. */
   readonly inForce?: InForce;
   /** Throws ToolError if the rotation cannot begin. */
@@ -201,7 +201,7 @@ function planRounds(rotation: Rotation, context: RotateContext): Omit<ProcedureP
 async function plan(rotation: Rotation, given: RotateContext): Promise<ProcedurePlan> {
   const { name, pause, rounds } = rotation;
   const { folder, flags } = given;
-  const despite = [...(flags.despite ?? []), ...(rotation.mends ?? [])];
+  const despite = [...(flags.despite ?? []), ...(rotation.fixes ?? [])];
   const context = { ...given, flags: { ...flags, despite } };
   const begun = folder.record.rotation;
   if (begun !== undefined && (begun.name !== name || begun.round > rounds.length))

@@ -79,7 +79,7 @@ async function plan(context: ProcedureContext): Promise<ProcedurePlan> {
   const problems = await cluster.save();
   if (problems.length > 0)
     throw new ToolError(`the backup may lack the flush: ${problems.join(" ")}`, {
-      hint: "Mend the backup first: dkv cluster status says how.",
+      hint: "Fix the backup first: dkv cluster status says how.",
     });
   const moment = ["--before-flush", "--history", history];
   const found = await rescue.planRestore({ options: moment, zone: site.system.timeZone() });
