@@ -36,8 +36,6 @@ export const FRAME_MAGIC = 0x46766b64;
 export const FRAME_HEADER_BYTES = 72;
 /** The highest format of frames, and of directories, that this dkv reads. */
 export const FORMAT_MAX = FORMATS.at(-1)!.format;
-/** From this one on there are collections. */
-export const COLLECTIONS_FORMAT = 2;
 export const SEGMENT_HEADER_BYTES = 40;
 
 /** A frame of the log is as it was written, but has a malformed record (base/record/record-form.ts). `dkv repair` cuts the log there. */

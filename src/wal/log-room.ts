@@ -49,7 +49,7 @@ export class LogRoom {
       Math.max(AHEAD_BYTES_MIN, Math.ceil(end * AHEAD_SHARE)),
     );
     const wanted = end > segmentBytes ? end + ahead : Math.min(segmentBytes, end + ahead);
-    return fitsDisk(() => segment.allocate(wanted)) || this.#note(() => segment.allocate(end));
+    return fitsDisk(() => segment.allocate(wanted)) || this.attempt(() => segment.allocate(end));
   }
 
   /** Returns an empty file with its first blocks. Throws DiskFullError. */
@@ -84,7 +84,7 @@ export class LogRoom {
   /** Makes the reserve, unless it is there. */
   keepReserve(): void {
     if (this.#heldBytes === this.reserveBytes) return;
-    this.#note(() => {
+    this.attempt(() => {
       const mode = this.#fileSystem.exists(this.#reservePath) ? "read-write" : "create";
       const file = this.#fileSystem.open(this.#reservePath, mode);
       try {
@@ -101,13 +101,14 @@ export class LogRoom {
   probe(nextPath: string): void {
     this.isLacking = false;
     this.keepReserve();
-    this.#note(() => {
+    this.attempt(() => {
       this.#create(nextPath).close();
       this.#fileSystem.remove(nextPath);
     });
   }
 
-  #note(action: () => void): boolean {
+  /** Returns false, and the log lacks room from then on, if `action` throws DiskFullError. */
+  attempt(action: () => void): boolean {
     const fits = fitsDisk(action);
     this.isLacking ||= !fits;
     return fits;

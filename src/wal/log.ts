@@ -8,6 +8,8 @@
  * Frames of another node come in with appendFrames(), verbatim; where segments end is each node's own affair. What the
  * node that made them did not get committed goes again with truncateAfter().
  *
+ * An own record, and the frame that begins an epoch, raise an earlier format to WRITTEN_FORMAT first. Opening and reading raise nothing.
+ *
  * Records of an unfinished unit lie after `unitStart`; rollback() takes them back. Frames of one segment are
  * contiguous, so writing is one write of [writtenEnd, end). A sync covers every file with unsynced frames,
  * oldest first, then the names of new files. A write or sync that fails is final: it is thrown, never retried.
@@ -17,6 +19,7 @@ import { assert } from "../base/assert.ts";
 import type { FileSystem } from "../base/disk/file-system.ts";
 import { CorruptionError, fitsDisk, StoreFault } from "../base/errors.ts";
 import { takeBytes } from "../base/memory/loans.ts";
+import { WRITTEN_FORMAT } from "../base/record/formats.ts";
 import type { HashSeed } from "../base/record/order-hash.ts";
 import { findMalformed } from "../base/record/record-form.ts";
 import { type EpochRun, EpochRuns } from "./epoch-runs.ts";
@@ -58,7 +61,7 @@ export interface LogOptions {
   readonly segmentRecordsMax?: number;
   /** See LogRoom. */
   readonly reserveBytes?: number | undefined;
-  /** Before the first frame of a higher format: makes the directory say so, durably. */
+  /** Before the first frame of a higher format: makes the directory say so, durably. May throw DiskFullError. */
   onFormat?(format: number): void;
   /** Called when a file that is kept for other nodes cannot be read. Tables have its records. */
   readonly onDamage?: ((error: CorruptionError) => void) | undefined;
@@ -192,10 +195,10 @@ export class Log {
   /** Returns the error for own records of `format`, while another node of the cluster would not read them. */
   refusalOfFormat: (format: number) => Error | undefined = () => undefined;
 
-  /** The own records that follow have this format. Throws refusalOfFormat(), unless the log has that format already. */
+  /** The own records that follow have this format. Throws refusalOfFormat(), unless the log has that format or all nodes read it. */
   raiseFormat(format: number): void {
     if (format <= this.#format) return;
-    const refusal = this.refusalOfFormat(format);
+    const refusal = format > WRITTEN_FORMAT ? this.refusalOfFormat(format) : undefined;
     if (refusal !== undefined) throw refusal;
     this.#takeFormat(format);
   }
@@ -204,6 +207,11 @@ export class Log {
     if (format <= this.#format) return;
     this.#onFormat?.(format);
     this.#format = format;
+  }
+
+  /** Returns false if the disk has no room to raise the log to `format`. */
+  #tryFormat(format: number): boolean {
+    return this.room.attempt(() => this.#takeFormat(format));
   }
 
   get active(): Segment {
@@ -341,6 +349,7 @@ export class Log {
 
   /** Room for a record of `bytes` (a multiple of 8) in the open frame: its offset, or −1 when it does not fit the segment or the disk. */
   reserve(bytes: number): number {
+    if (this.#format < WRITTEN_FORMAT && !this.#tryFormat(WRITTEN_FORMAT)) return -1;
     const segment = this.#active;
     const offset = segment.end;
     const end = offset + bytes;
@@ -399,6 +408,8 @@ export class Log {
     assert(this.#frameRecords === 0, "an epoch starts within a frame");
     assert(epoch > this.#epoch || this.openIndex === 1, "an epoch that is not a later one");
     if (!this.hasRoomForFrame && !this.#rollFor(effects, FRAME_HEADER_BYTES)) return false;
+    // So the whole epoch has receipts. If the raise finds no room, the primary still serves reads.
+    this.#tryFormat(WRITTEN_FORMAT);
     const start = this.#frameStart;
     this.#epoch = epoch;
     this.#epochs.note(epoch, this.openIndex);
@@ -418,6 +429,8 @@ export class Log {
     const frames = verifyFrames(bytes, this.#position);
     for (const frame of frames) {
       const frameBytes = frame.end - frame.start;
+      const { format } = frame.fields;
+      if (format > this.#format && !this.#tryFormat(format)) return frame.start;
       if (!this.#fits(frame, effects) && !this.#rollFor(effects, frameBytes)) return frame.start;
       if (!this.room.extend(this.#active, this.#frameStart + frameBytes)) return frame.start;
       this.#appendFrame(bytes, frame, effects);
@@ -448,7 +461,6 @@ export class Log {
 
   #appendFrame(bytes: Buffer, frame: ReceivedFrame, effects: AppendEffects): void {
     const { fields } = frame;
-    this.#takeFormat(fields.format);
     const segment = this.#active;
     const start = this.#frameStart;
     takeBytes(bytes, frame.start, frame.end, segment.bytes, start);

@@ -6,7 +6,6 @@ import { Findings } from "../../src/store/check/findings.ts";
 import { readTableParts } from "../../src/store/check/table-parts.ts";
 import { readDirectory } from "../../src/store/repair/plan-cut.ts";
 import type { Store } from "../../src/store/store.ts";
-import { FORMAT_MAX } from "../../src/wal/frame.ts";
 import { checkOf, DIRECTORY, Disk, openOn } from "../store/door-support.ts";
 import { CrashStates } from "../support/crash-states.ts";
 import { badSectorsOf, flipBitAt } from "../support/disk-damage.ts";
@@ -31,7 +30,6 @@ async function flushAll(store: Store): Promise<void> {
 async function directoryAfter(...steps: readonly ("fill" | "patch" | "touch")[]) {
   const [disk, data] = [new Disk(), new KnownData()];
   const store = await openOn(disk);
-  partsOf(store).log.raiseFormat(FORMAT_MAX);
   for (const [at, step] of steps.entries()) {
     if (at > 0) await flushAll(store);
     await data[step](store);

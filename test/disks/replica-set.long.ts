@@ -6,7 +6,6 @@
 import { describe, expect, test } from "bun:test";
 import { SickDiskWatch } from "../../src/cluster/leadership/sick-disk.ts";
 import { isDamage } from "../../src/cluster/start/damaged-start.ts";
-import { FORMAT_MAX } from "../../src/wal/frame.ts";
 import { TraceLogger } from "../sim/cluster/trace-logger.ts";
 import { LargeCluster, type Machine } from "../sim/scale/large-cluster.ts";
 import { partsOf } from "../support/store-parts.ts";
@@ -29,9 +28,6 @@ class ThreeNodes extends LargeCluster {
     };
     this.add(3);
     this.awaitWhole();
-    const { log } = partsOf(this.primary.node!.store);
-    this.runUntil("the format", () => log.refusalOfFormat(FORMAT_MAX) === undefined);
-    log.raiseFormat(FORMAT_MAX);
   }
 
   get primary(): Machine {

@@ -3,7 +3,6 @@ import { beforeAll, describe, expect, spyOn, test } from "bun:test";
 import { CorruptionError, isBadSector } from "../../src/base/errors.ts";
 import { readUsersFile, writeUsersFile } from "../../src/store/directory/users-file.ts";
 import type { Store } from "../../src/store/store.ts";
-import { FORMAT_MAX } from "../../src/wal/frame.ts";
 import { markSynced } from "../../src/wal/log-marks.ts";
 import { PASSING_FAULTS } from "../sim/disk.ts";
 import type { Life, SimProcess } from "../sim/process.ts";
@@ -110,7 +109,6 @@ beforeAll(() => {
   const { world, data, store } = server;
   const { log, options } = partsOf(store);
   writeUsersFile(options.fileSystem, "/data", USERS);
-  log.raiseFormat(FORMAT_MAX);
   for (let generation = 0; generation < 2; generation++) {
     commit(world, store, data.fill(store));
     flush(world, store);

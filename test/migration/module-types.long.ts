@@ -1,15 +1,12 @@
 /** JSON documents and Bloom filters are types like the others: in the generic commands, and on each way in and out. */
 
-import { afterAll, beforeAll, beforeEach, expect, setDefaultTimeout, spyOn, test } from "bun:test";
+import { afterAll, beforeAll, beforeEach, expect, setDefaultTimeout, test } from "bun:test";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { MODULES_FORMAT } from "../../src/base/record/formats.ts";
-import { Refusal } from "../../src/base/reply-errors.ts";
 import { crc64 } from "../../src/rdb/crc64.ts";
 import { moduleIdOf } from "../../src/rdb/foreign-values.ts";
 import { footerOf } from "../../src/rdb/rdb-writer.ts";
-import { Log } from "../../src/wal/log.ts";
 import { string } from "../commands/dump/old-encodings.ts";
 import { ManagedDkv, runDkv } from "../support/managed-dkv.ts";
 import { askValue, encodeRequest, nextValue, RawConnection } from "../support/raw-connection.ts";
@@ -160,33 +157,6 @@ test("rules name both categories, and the path of JSON.MGET is no key", async ()
     expect(await atTarget(`ACL DRYRUN u ${line}`)).toBe("OK");
   for (const line of ["JSON.MGET k1 x $", "BF.ADD k x", "JSON.DEBUG MEMORY x", "JSON.DEL k"])
     expect(await atTarget(`ACL DRYRUN u ${line}`)).toContain("no permissions");
-});
-
-test("each command that creates such a key asks the gate before its first record", async () => {
-  // The directory keeps the first format, as one of an older version.
-  const raise = spyOn(Log.prototype, "raiseFormat").mockReturnValue(undefined);
-  const node = await new StartingNode(imageOf({})).start();
-  raise.mockRestore();
-  const { log } = node.server.context.store;
-  log.refusalOfFormat = (format) => (format < MODULES_FORMAT ? undefined : new Refusal("ERR old"));
-  const ask = await connect(node.port);
-  const [, shape] = (await atSource("BF.SCANDUMP filter 0")) as [number, string];
-  await atSource("BF.INSERT k CAPACITY 9000 ITEMS x");
-  const requests: [string, string][] = [
-    ["BF.ADD k", "x"],
-    ["BF.RESERVE k 0.1", "9000000"],
-    ["BF.LOADCHUNK k 1", shape],
-  ];
-  for (const name of ["SET", "MSET", "MERGE"])
-    for (const text of [SMALL, LARGE]) requests.push([`JSON.${name} k $`, text]);
-  for (const key of ["document", "filter", "k"])
-    requests.push(["RESTORE k 0", `${await atSource(`DUMP ${key}`)}`]);
-  await atTarget("JSON.SET k $", LARGE);
-  requests.push(["RESTORE k 0", `${await atTarget("DUMP k")}`]);
-  const { nextSequence } = log;
-  for (const request of requests) expect(await ask(...request), request[0]).toBe("-ERR old");
-  expect(log.nextSequence).toBe(nextSequence);
-  await node.stop();
 });
 
 test("a server loads an exported file at its first start", async () => {

@@ -158,32 +158,6 @@ test("a rule between two slots is an obstacle for a sharded target", async () =>
   }
 });
 
-test("--skip modules passes the series that a cluster with an older node refuses", async () => {
-  const cluster = await StaticCluster.start({ sets: [2] });
-  const node = cluster.writer(0);
-  const path = writeAof(
-    "MULTI; INCR n; TS.ADD k 1 1; EXEC; TS.MADD k 2 2; INCR n; SELECT 1; TS.ADD k 1 1",
-  );
-  cluster.oldVersion = "0.8.0";
-  cluster.oldNodes.add(cluster.nodesOf(0)[1]!.id);
-  cluster.tellAll();
-  try {
-    for (const from of [[EXPORTED], scan(), [path]])
-      expect(await runImport(node, ...from, "--skip", "modules")).toMatch(
-        /^0 .*too old for time series/s,
-      );
-    expect(await ask(node, "GET n; DBSIZE")).toEqual(["2", "1"]);
-    cluster.oldVersion = "0.9.0";
-    cluster.tellAll();
-    await ask(node, "DEL n");
-    const withNan = writeAof("TS.CREATE k; TS.MADD k 1 1 k 2 nan k 3 3");
-    expect(await runImport(node, withNan, "--skip", "modules")).toMatch(/^0 .*has no NaN/s);
-    expect(await ask(node, "TS.RANGE k - +")).toEqual(["1,1,3,3"]);
-  } finally {
-    await cluster.stop();
-  }
-});
-
 test("a target that is too old is refused before the first write", async () => {
   const { infoFields } = replyValues;
   using _ = spyOn(replyValues, "infoFields").mockImplementation((text) =>

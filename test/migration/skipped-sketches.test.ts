@@ -3,13 +3,10 @@ import { afterEach, expect, setDefaultTimeout, test } from "bun:test";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { COUNT_MIN_TYPE, DIGEST_TYPE, type SketchType } from "../../src/base/record/data-types.ts";
-import { Refusal } from "../../src/base/reply-errors.ts";
 import { SKETCH_IDS } from "../../src/rdb/module-values.ts";
 import { askLines } from "../model/sketch-model.ts";
 import { encodeRequest } from "../support/raw-connection.ts";
-import { MemoryLinks, StaticCluster } from "../support/static-cluster.ts";
 import { runToolHere } from "../support/verify.ts";
-import { LoadingServer } from "./load/loading-server.ts";
 import { keyOf, long, moduleItem, rdbOf } from "./load/rdb-bytes.ts";
 import { imageOf, StartingNode } from "./load/starting-node.ts";
 
@@ -54,24 +51,4 @@ test.each([
   expect(await runImport(node.port, bytes, "--skip", "modules")).toStartWith("0 ");
   expect(`${await askLines(node.port, "KEYS *")}`).toBe("held");
   expect(await runImport(node.port, bytes)).not.toStartWith("0 ");
-});
-
-test("a cluster with a node of dkv 0.13.0 gets all but the new types", async () => {
-  const cluster = await StaticCluster.start({ sets: [2], links: new MemoryLinks() });
-  cleanUps.push(() => cluster.stop());
-  cluster.oldVersion = "0.13.0";
-  cluster.oldNodes.add(cluster.nodesOf(0)[1]!.id);
-  cluster.tellAll();
-  const { port } = cluster.writer(0);
-  const writes = aofOf("VADD v VALUES 1 1 a; CF.ADD c a; TS.ADD series 1 1");
-  for (const bytes of [rdbOf("REDIS0012", HELD), writes])
-    expect(await runImport(port, bytes, "--skip", "modules")).toMatch(/^0 .*too old for sketches/s);
-  expect(`${await askLines(port, "KEYS *")}`).toBe("series");
-});
-
-test("a sketch of a copy is an obstacle while a node is too old for it", async () => {
-  const node = await LoadingServer.start();
-  cleanUps.push(() => node.stop());
-  node.server.context.store.log.refusalOfFormat = (format) => new Refusal(`ERR below ${format}`);
-  await expect(node.load(rdbOf("REDIS0012", HELD))).rejects.toMatchObject({ kind: "modules" });
 });

@@ -13,7 +13,6 @@ import { tmpdir } from "node:os";
 import * as fc from "fast-check";
 import { DiskFileSystem, type FileSystem } from "../../src/base/disk/file-system.ts";
 import { MemoryAccount } from "../../src/base/memory/memory-account.ts";
-import { NAMES_FORMAT } from "../../src/base/record/formats.ts";
 import { Refusal } from "../../src/base/reply-errors.ts";
 import { InlineExecutor, WorkerExecutor } from "../../src/lsm/worker/storage-executor.ts";
 import { openIndexes } from "../../src/search/index/indexes.ts";
@@ -75,7 +74,7 @@ class Subject {
 
   async open(): Promise<void> {
     const { segmentBytes, segments, policy, tuning, onDisk } = this.#shape;
-    const { store, parts } = await openStore({
+    const { store } = await openStore({
       fileSystem: this.#fileSystem,
       directory: this.#directory,
       clock: this.#clock,
@@ -98,7 +97,6 @@ class Subject {
       onRecovering: () => undefined,
     });
     this.#store = store;
-    if (tuning.compression === "lz4") parts.log.raiseFormat(NAMES_FORMAT);
   }
 
   async close(): Promise<void> {

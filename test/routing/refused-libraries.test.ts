@@ -1,5 +1,6 @@
 /** A change of the libraries that has left for other replica sets, and that this node then refuses. */
 import { afterAll, beforeAll, expect, test } from "bun:test";
+import { CommandError } from "../../src/base/reply-errors.ts";
 import { until } from "../support/dkv-cluster.ts";
 import { askText, askValue, type RawConnection } from "../support/raw-connection.ts";
 import { RoutingFixture } from "./routing-fixture.ts";
@@ -52,10 +53,12 @@ test.each([
 });
 
 test("an error of the command's own second run is UNKNOWN, too", async () => {
-  const { cluster } = fixture;
+  const { functions } = fixture.cluster.writer(0).server.context.scripts;
   const reply = await duringSpread(["FUNCTION", "LOAD", LIBRARY], () => {
-    cluster.oldNodes.add(cluster.writer(1).id);
-    cluster.tellAll();
+    functions.write = () => {
+      throw new CommandError("ERR no room for it");
+    };
   });
-  expect(reply).toMatch(/^-UNKNOWN .*upgrade it first/);
+  Reflect.deleteProperty(functions, "write");
+  expect(reply).toMatch(/^-UNKNOWN .*no room for it/);
 });

@@ -121,10 +121,7 @@ describe("a library", () => {
       expect(await ask("FCALL", "old", "1", key)).toBe("-ERR Function not found");
   });
 
-  test("is refused while a node cannot read it, and from a client that speaks as a node", async () => {
+  test("is refused from a client that speaks as a node", async () => {
     expect(await ask("CLUSTER", "FUNCTIONS", "[]")).toContain("only nodes");
-    fixture.cluster.oldNodes.add(fixture.cluster.writer(1).id);
-    fixture.cluster.tellAll();
-    expect(await ask("FUNCTION", "LOAD", library("b", 1))).toContain("upgrade it first");
   });
 });

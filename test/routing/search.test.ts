@@ -225,27 +225,3 @@ test("FLUSHALL at one set drops the indexes of the other, too", async () => {
   fixture.cluster.tellAll();
   await until("no index is left", async () => (await ask(client, "FT._LIST"))[0] === "*0\r\n");
 });
-
-test.each(["LANGUAGE german", "FILTER 1", "SCORE_FIELD s"])(
-  "%s is refused beside a node of 0.7.0",
-  async (option) => {
-    const { cluster } = fixture;
-    cluster.oldVersion = "0.7.0";
-    cluster.oldNodes.add(cluster.writer(1).id);
-    cluster.tellAll();
-    const creations = [option, "LANGUAGE english"].map(
-      (each) => `FT.CREATE late ${each} SCHEMA t TAG`,
-    );
-    const replies = await ask(client, ...creations, "FT.DROPINDEX late");
-    cluster.oldVersion = "0.1.0";
-    expect(replies).toEqual([expect.stringMatching(/^-ERR .*0\.7\.0/), "+OK\r\n", "+OK\r\n"]);
-  },
-);
-
-test("no index is created while a node is too old for it", async () => {
-  fixture.cluster.oldNodes.add(fixture.cluster.writer(1).id);
-  fixture.cluster.tellAll();
-  expect((await ask(client, "FT.CREATE late SCHEMA t TAG"))[0]).toMatch(
-    /^-ERR .*has no search indexes/,
-  );
-});

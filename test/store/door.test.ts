@@ -11,6 +11,7 @@ import {
 } from "../../src/base/record/record.ts";
 import { Refusal } from "../../src/base/reply-errors.ts";
 import { STORED_SLOT_COUNT } from "../../src/base/slots/database.ts";
+import { writeIdentity } from "../../src/store/directory/identity.ts";
 import type { Records } from "../../src/store/records/records.ts";
 import { areRecords, recordBytesOf } from "../../src/store/slots/slot-records.ts";
 import { sealFrame } from "../../src/wal/frame.ts";
@@ -148,6 +149,7 @@ describe("Records", () => {
 
   test("throws StoreFault when the directory's new format cannot be synced", async () => {
     const disk = new Disk();
+    writeIdentity(disk, "/data", { format: 1, directoryId: "a".repeat(32), hashSeed: [1, 2] });
     const store = await openOn(disk);
     spyOn(disk, "syncDirectory").mockImplementation((path) => {
       throw new DiskError("cannot sync", { path });

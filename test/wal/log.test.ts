@@ -1,4 +1,6 @@
 import { describe, expect, test } from "bun:test";
+import { DiskFullError } from "../../src/base/errors.ts";
+import { WRITTEN_FORMAT } from "../../src/base/record/formats.ts";
 import {
   FRAME_HEADER_BYTES,
   frameChecksumAt,
@@ -96,7 +98,7 @@ describe("Log", () => {
       clockMs: 10,
       firstSequence: 3,
       recordCount: 1,
-      format: 1,
+      format: WRITTEN_FORMAT,
     });
     expect(framePreviousAt(arena, second)).toBe(frameChecksumAt(arena, SEGMENT_HEADER_BYTES));
     log.close();
@@ -183,5 +185,65 @@ describe("segment", () => {
     expect(new Set(again).size).toBe(3);
     expect(first.filter((arena) => again.includes(arena)).length).toBeGreaterThan(0);
     expect(pool.take()).toBeUndefined();
+  });
+});
+
+describe("the format of an earlier log", () => {
+  const effects = { nextArena: () => undefined, onSegment() {}, onFrame() {} };
+
+  function open() {
+    const directory = { format: 3, isFull: false };
+    const log = new Log(new MemoryFileSystem(), "/wal", {
+      seed: SEED,
+      position: { ...LOG_START, format: directory.format },
+      segments: [],
+      onFormat(format) {
+        if (directory.isFull) throw new DiskFullError("no room", { path: "/IDENTITY" });
+        directory.format = format;
+      },
+    });
+    log.roll(new Arena(SEGMENT_BYTES));
+    // The document of a lost node may have any version.
+    log.refusalOfFormat = () => new Error("a node is older");
+    return { log, directory };
+  }
+
+  const firstFormat = (log: Log) => readFrame(log.active.arena, SEGMENT_HEADER_BYTES).format;
+
+  test("rises with the frame that begins an epoch", () => {
+    const { log, directory } = open();
+    log.appendEpochStart(1, 0, effects);
+    expect([firstFormat(log), directory.format]).toEqual([WRITTEN_FORMAT, WRITTEN_FORMAT]);
+  });
+
+  test("asks the gate only for a later format than the written one", () => {
+    const { log } = open();
+    log.raiseFormat(WRITTEN_FORMAT);
+    expect(() => log.raiseFormat(WRITTEN_FORMAT + 1)).toThrow("a node is older");
+    expect(log.format).toBe(WRITTEN_FORMAT);
+  });
+
+  test("stays without room: an epoch begins, and no record is taken until there is some", () => {
+    const { log, directory } = open();
+    directory.isFull = true;
+    expect(log.appendEpochStart(1, 0, effects)).toBe(true);
+    expect([firstFormat(log), log.reserve(16), log.room.isLacking]).toEqual([3, -1, true]);
+    directory.isFull = false;
+    expect(log.reserve(16)).toBeGreaterThan(0);
+    expect([log.format, directory.format]).toEqual([WRITTEN_FORMAT, WRITTEN_FORMAT]);
+  });
+
+  test("rises at a replica before the frame that needs it, which waits for room", () => {
+    const primary = open().log;
+    primary.closeFrame(0);
+    addRecord(primary, 16, 1);
+    primary.closeFrame(0);
+    const frames = primary.active.bytes.subarray(SEGMENT_HEADER_BYTES, primary.openFrameStart);
+    const { log, directory } = open();
+    directory.isFull = true;
+    expect([log.appendFrames(frames, effects), log.format]).toEqual([FRAME_HEADER_BYTES, 3]);
+    directory.isFull = false;
+    log.appendFrames(frames.subarray(FRAME_HEADER_BYTES), effects);
+    expect([log.openIndex, directory.format]).toEqual([3, WRITTEN_FORMAT]);
   });
 });

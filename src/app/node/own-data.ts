@@ -1,7 +1,6 @@
 /** Checks whether a directory that has served alone can begin a cluster. */
 
 import { StartupError } from "../../base/errors.ts";
-import { ANY_SIZE_FORMAT } from "../../base/record/formats.ts";
 import type { ClusterMode } from "../../cluster/coordination/documents.ts";
 import type { FounderLog } from "../../cluster/formation/founder.ts";
 import { FRAME_BYTES_MAX } from "../../cluster/member/frame-shipper.ts";
@@ -37,14 +36,11 @@ export async function inspectOwnData(
     const isRestored = has(RESTORED_SET_FILE);
     if (mode === "sharded" && !isRestored) await refuseOtherDatabases(store, directory);
     const fileBytes = Math.max(...parts.log.segments.map(({ writtenEnd }) => writtenEnd));
-    const hasWideFrames = parts.log.format >= ANY_SIZE_FORMAT;
-    if (hasWideFrames && fileBytes > FRAME_BYTES_MAX)
+    if (fileBytes > FRAME_BYTES_MAX)
       throw new StartupError(
         `${directory} has a log file of ${fileBytes} bytes, and a cluster takes at most 64mb. Start it with cluster-enabled no, and stop it when that file in wal/ has gone`,
       );
-    // An older node takes no frame that is longer than the cluster's segments.
-    const neededBytes = hasWideFrames ? 0 : 2 ** Math.ceil(Math.log2(fileBytes));
-    const segmentBytes = Math.max(options.segmentBytes, neededBytes);
+    const { segmentBytes } = options;
     const epoch = parts.log.epochRuns.at(-1)?.epoch ?? 0;
     if (isRestored) return { epoch, segmentBytes };
     // A log without epochs fits the set that formation.ts makes.

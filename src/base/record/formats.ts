@@ -1,12 +1,12 @@
 /**
  * The formats of a directory and its log, and the versions of dkv that read them. A version reads its format and all earlier
- * ones. A log keeps its format until a record needs a later one (Log.raiseFormat).
+ * ones. It writes WRITTEN_FORMAT: an earlier log is raised to that before its first own record (wal/log.ts).
  *
- * A new format is a row here, and a call of raiseFormat() where its first record is written. cluster/format-gate.ts keeps it
+ * A new format is a row here, and a call of Records.raiseFormat() where its first record is written. cluster/format-gate.ts keeps it
  * from the nodes of a cluster that are older.
  *
- * An upgrade can be taken back. So a format above 10 is raised only for a command that cannot do without it, or when the upgrade
- * is finalized (store/upkeep/format-raise.ts). An optimisation or upkeep uses such a format if the log has it, and never raises it.
+ * An upgrade can be taken back. So a format above WRITTEN_FORMAT is raised only for a command that cannot do without it, or when the
+ * upgrade is finalized (store/upkeep/format-raise.ts). An optimisation or upkeep uses such a format if the log has it, and never raises it.
  */
 
 export interface FormatRow {
@@ -41,43 +41,23 @@ export const FORMATS: readonly FormatRow[] = [
   },
 ];
 
-/** Libraries of functions are records of this format. */
-export const FUNCTIONS_FORMAT = 2;
-/** Long members of sorted sets, hashed pages that continue in others, and frames beyond a segment need this format. */
-export const ANY_SIZE_FORMAT = 3;
-/** A directory with the slot hash crc16 has this format from its beginning. */
-export const CRC16_FORMAT = 3;
-/** PATCH records need this format. */
-export const PATCH_FORMAT = 3;
-/** A log with a feed has this format: an older writer would remove keys that the source still changes. */
-export const FEED_FORMAT = 4;
-/** Pending entries of a stream that have no consumer need this format. */
-export const RELEASED_FORMAT = 4;
-/** JSON documents and Bloom filters are records of this format. */
-export const MODULES_FORMAT = 5;
+/** The earliest format of own records. Every node of a cluster reads it. */
+export const WRITTEN_FORMAT = 12;
 
-/** A log with a search index has this format: an older writer would change documents and not the index. */
+/** An import has raised its directory to this format at least. */
+export const FEED_FORMAT = 4;
+
+/** An earlier log has no search index. */
 export const SEARCH_FORMAT = 6;
-/** An index with LANGUAGE, FILTER or SCORE_FIELD needs this format: an older writer would ignore them. */
-export const SEARCH_RULES_FORMAT = 7;
 
 /** Tables with name blocks or LZ4 need this format (lsm/table/table-format.ts). */
 export const NAMES_FORMAT = 7;
 
-/** A catalog of search indexes with changes after it needs this format (search/index/catalog-file.ts). */
-export const CATALOG_CHANGES_FORMAT = 7;
-
-/** Time series and the index of their labels are records of this format. */
+/** An earlier log has no time series, and no index of their labels. */
 export const SERIES_FORMAT = 8;
-/** Samples that are NaN, and rules that count them, need this format: an older node would compute other results. */
-export const NAN_FORMAT = 9;
-/** Patches with an edit (byte-edit.ts) need this format. */
-export const EDIT_FORMAT = 10;
-/** From this format on, only a command that needs it, or finalizing, raises a log. */
-export const FIRST_FINALIZED_FORMAT = 11;
-/** A writer logs receipts if its log has this format. It never raises the format for them: finalizing does. */
+/** Frames of an earlier format have no receipts. */
 export const RECEIPT_FORMAT = 11;
-/** Vector sets, cuckoo filters, count-min sketches, Top-K, t-digests and the producers of streams need this format. */
+/** An earlier log has no vector sets, sketches or producers of streams. */
 export const REDIS8_FORMAT = 12;
 
 /** Returns the latest format that `version` of dkv reads. A text that is no version reads the first format only. */

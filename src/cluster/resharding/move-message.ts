@@ -35,7 +35,7 @@ const schema = z.discriminatedUnion("type", [
     resume,
     /** Only in the last piece: the source's clock after it had frozen the slots. */
     sourceClockMs: count.optional(),
-    /** Of the source's log. Left out up to format 2, which the records show by their types: dkv 0.2 refuses the field. */
+    /** The format of the source's log. dkv 0.14.0 leaves it out up to format 2. */
     format: count.optional(),
     /** Only from a log with search indexes (store/slots/slot-snapshot.ts). */
     search: z.object({ stamp: count, hasWholePages: z.boolean() }).optional(),

@@ -24,7 +24,6 @@ import {
 import type { SlotMoves } from "../../store/log/slot-moves.ts";
 import type { Store } from "../../store/store.ts";
 import { SUSPENDED } from "../../store/units/interrupt.ts";
-import { COLLECTIONS_FORMAT } from "../../wal/frame.ts";
 import type { Coordinator } from "../coordination/coordinator.ts";
 import { DocumentFolder, type FoundDocument } from "../coordination/document-folder.ts";
 import {
@@ -461,8 +460,7 @@ export class SlotMover {
     const sendToSet = (id: string, message: MoveMessage, records: Uint8Array | undefined) => {
       const isPiece = message.type === "piece";
       if (isPiece && !gate.maySendToSet(id)) return;
-      const format = gate.logFormat;
-      const told = isPiece && format > COLLECTIONS_FORMAT ? { ...message, format } : message;
+      const told = isPiece ? { ...message, format: gate.logFormat } : message;
       send(this.#writerOf(id)?.id, told, records);
     };
     const bytesMax = Math.min(

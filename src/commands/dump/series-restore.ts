@@ -1,6 +1,5 @@
 /** Builds a time series of any size from Redis's format (rdb/series/rdb-series.ts), within a job. */
 
-import { NAN_FORMAT, SERIES_FORMAT } from "../../base/record/formats.ts";
 import type { SeriesPart } from "../../rdb/series/rdb-series.ts";
 import type { Job, Steps } from "../../store/jobs/job.ts";
 import { StagedParts } from "../../store/jobs/staged-parts.ts";
@@ -12,13 +11,10 @@ export function* buildSeries(
   parts: Iterable<SeriesPart>,
 ): Steps<{ save(expiry: number): void }> {
   const staged = new StagedParts(job);
-  yield () => job.parts.records.raiseFormat(SERIES_FORMAT);
   yield* staged.flush();
   let root: Buffer | undefined;
   for (const part of parts)
     yield () => {
-      if (part.kind === "samples" && part.values.includes(Number.NaN))
-        job.parts.records.raiseFormat(NAN_FORMAT);
       job.selectTarget();
       series.openStaged(job.stagedVersion, root);
       if (part.kind !== "samples") series.reshape(part.shape);

@@ -23,8 +23,9 @@ import { SKETCH_IDS, writeDouble, writeUnsigned } from "../../rdb/module-values.
 import { CUCKOO_HEAD, REDIS_ENTRY, type SketchPart } from "../../rdb/rdb-sketches.ts";
 import type { RdbWriter } from "../../rdb/rdb-writer.ts";
 import { inUnit, type Job, type Outlet, type Steps } from "../../store/jobs/job.ts";
+import { FilterBuilder } from "../../store/types/bloom/filter-builder.ts";
 import type { Sketch } from "../../store/types/sketches/sketch.ts";
-import { sketchBuilder, storedShape } from "../../store/types/sketches/sketch-record.ts";
+import { storedShape } from "../../store/types/sketches/sketch-record.ts";
 import { compressedCopy } from "../../store/types/sketches/t-digest.ts";
 import { type TopItem, topItemAt } from "../../store/types/sketches/top-k.ts";
 
@@ -131,7 +132,7 @@ export function* buildSketch(
   job: Job,
   parts: Iterable<SketchPart>,
 ): Steps<{ save(expiry: number): void }> {
-  const builder = sketchBuilder(job);
+  const builder = new FilterBuilder(job);
   let save: ((expiry: number) => void) | undefined;
   for (const part of parts) {
     if (part.kind === "bits") yield* builder.add(part.bytes);

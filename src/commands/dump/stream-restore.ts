@@ -81,7 +81,6 @@ function apply(stream: Stream, change: Change, time: Store["pipeline"]["time"]):
 }
 
 function applyToProducers({ producers }: Stream, part: PartOf<"named" | "producers">): void {
-  producers.raiseFormat();
   if (part.kind === "named") producers.insert(part, part.isNewest);
   else producers.putState(part.state);
 }

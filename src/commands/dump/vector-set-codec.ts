@@ -1,5 +1,4 @@
 /** A vector set of any size from and to Redis's format (rdb/rdb-vector-set.ts), within a job. */
-import { REDIS8_FORMAT } from "../../base/record/formats.ts";
 import { type SetEntry, VectorSetWriter } from "../../rdb/rdb-vector-set.ts";
 import type { RdbWriter } from "../../rdb/rdb-writer.ts";
 import { indexesOf } from "../../search/index/indexes.ts";
@@ -19,7 +18,6 @@ export function* buildVectorSet(
 ): Steps<{ save(expiry: number): void }> {
   const set = store.vectorSet;
   const staged = new StagedParts(job);
-  yield () => job.parts.records.raiseFormat(REDIS8_FORMAT);
   yield* staged.flush();
   let root: Buffer | undefined;
   for (const { head, element } of entries)

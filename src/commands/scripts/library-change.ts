@@ -126,7 +126,7 @@ export function changeLibraries(
     return;
   }
   const spread = async () => {
-    refusing(() => encodeVersions(store, decide()));
+    refusing(() => encodeVersions(decide()));
     client.work.isInDoubt = true;
     await functions.peers!.send(change.versions);
     return change.versions;

@@ -7,7 +7,6 @@ import {
   type CatalogEntry,
   checkCatalog,
   findDefinition,
-  formatOfEntries,
   type IndexCatalog,
   type IndexDefinition,
   isDeletion,
@@ -180,9 +179,6 @@ function changing(change: CatalogChange): Handler {
     if (!entries.every(isDeletion)) checkCatalog(newestEntries([...catalog, ...entries]), rest);
     if (isAnsweredHere(context)) indexesOf(store).merge(entries);
     else {
-      // Definitions go to every replica set, so it is not enough that one log has their format.
-      const refusal = store.log.refusalOfFormat(formatOfEntries(entries));
-      if (refusal !== undefined) throw refusal;
       client.work.isInDoubt = true;
       answersOf(context, { entries });
     }

@@ -3,7 +3,6 @@
  * already, so it stops only where dkv would end up with other samples than the source.
  */
 
-import { NAN_FORMAT } from "../../base/record/formats.ts";
 import { SAMPLE_TIME_MAX } from "../../base/record/series-shape.ts";
 import { CommandError, Refusal } from "../../base/reply-errors.ts";
 import { isWord } from "../../execution/arguments.ts";
@@ -83,16 +82,6 @@ const FEED: SampleSender = {
       store.series.root.policy !== undefined || server.config.isSet("ts-duplicate-policy");
     return outcome === "blocked" && !isPolicyKnown ? stopStrictFeed(context, UNKNOWN_POLICY) : time;
   },
-};
-
-/** While a node is too old for NaN, a lenient feed loses only that sample of TS.MADD. Any other sender's whole command is refused. */
-export const errorOfNan = ({
-  client,
-  store: { log },
-}: CommandContext): CommandError | undefined => {
-  if (!(client.isFeed && client.isLenientFeed) || log.format >= NAN_FORMAT) return undefined;
-  const refusal = log.refusalOfFormat(NAN_FORMAT);
-  return refusal instanceof Refusal ? new CommandError(refusal.reply) : undefined;
 };
 
 export const senderOf = ({ client }: CommandContext): SampleSender =>

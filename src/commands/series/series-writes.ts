@@ -12,7 +12,7 @@ import type { Steps } from "../../store/jobs/job.ts";
 import type { AddOutcome } from "../../store/types/series/series.ts";
 import { rulesAt, warnOfDistantRule } from "../shared/series-links.ts";
 import { createDestinations } from "./compaction-policy.ts";
-import { errorOfNan, type SampleAnswer, senderOf } from "./sample-senders.ts";
+import { type SampleAnswer, senderOf } from "./sample-senders.ts";
 import {
   afterOption,
   BAD_TIME,
@@ -154,11 +154,9 @@ const addAt = (
   const sender = senderOf(context);
   const value = sampleValueAt(context, index + 2);
   const time = sampleTimeAt(context, index + 1);
-  const nanError = Number.isNaN(value) ? errorOfNan(context) : undefined;
   if (typeof value !== "number") answers.push(sender.answerBad(context, value));
   else if (typeof time !== "number") answers.push(sender.answerBad(context, time));
   else if (!series.exists) answers.push(noSeries);
-  else if (nanError !== undefined) answers.push(nanError);
   else {
     const own = sender.timeOf(context, index + 1, time);
     const outcome = series.add(own, value, policyOf(context));

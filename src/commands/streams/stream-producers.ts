@@ -53,10 +53,8 @@ function stateOf({ store, server }: CommandContext): ProducerState {
 const liveFrom = ({ store }: CommandContext, state: ProducerState): Buffer =>
   StreamProducers.liveFrom(state, store.pipeline.time.timestampAt(store.nowMs));
 
-/** Throws if a name is too long, or a node too old. */
-function admit({ store }: CommandContext, namingBytes = 0): void {
-  if (namingBytes > NAMING_BYTES_MAX) throw TOO_LONG;
-  store.stream.producers.raiseFormat();
+function checkNaming(bytes: number): void {
+  if (bytes > NAMING_BYTES_MAX) throw TOO_LONG;
 }
 
 /** Returns the sum of the hashes of an entry's pairs, so their order does not count. It is stored, and must not change. */
@@ -82,7 +80,7 @@ export function namingOf(context: CommandContext, optionAt: number, idAt: number
   const name = isWord(request, optionAt, "idmp")
     ? bytesAt(request, optionAt + 2)
     : nameOfContent(request, idAt + 1);
-  admit(context, producer.length + name.length);
+  checkNaming(producer.length + name.length);
   return { producer, name };
 }
 
@@ -153,7 +151,6 @@ function xcfgset(context: CommandContext): void {
   // A rewritten AOF may state the defaults for every stream. They must not raise the format.
   const before = context.client.isFeed ? stateOf(context) : stream.producers.state;
   if (!Bun.deepEquals(state, before)) {
-    admit(context);
     stream.producers.tree.clear();
     stream.producers.putState(state);
     stream.save();
@@ -174,7 +171,7 @@ function xidmprecord(context: CommandContext): void {
   // A rewritten AOF also has the names of deleted entries.
   if (!client.isFeed && !(entries.seek(id) && entries.id.compare(id) === 0))
     throw new CommandError("ERR No such message in stream");
-  admit(context, naming.producer.length + naming.name.length);
+  checkNaming(naming.producer.length + naming.name.length);
   const known = findEntry(context, naming);
   if (known?.equals(id.bytes) !== true) {
     if (known !== undefined && !client.isFeed)

@@ -13,7 +13,6 @@
 
 import { assert } from "../../base/assert.ts";
 import { equalBytes } from "../../base/bytes/bytes.ts";
-import { FUNCTIONS_FORMAT } from "../../base/record/formats.ts";
 import { CommandError } from "../../base/reply-errors.ts";
 import { SYSTEM_DATABASE } from "../../base/slots/database.ts";
 import type { Store } from "../../store/store.ts";
@@ -67,14 +66,10 @@ export function newestVersions(versions: readonly LibraryVersion[]): LibraryVers
     .sort((left, right) => (left.name < right.name ? -1 : 1));
 }
 
-/** Returns the text that the store would get. Throws if it may not. */
-export function encodeVersions(store: Store, versions: readonly LibraryVersion[]): Buffer {
+/** Returns the text that the store would get. Throws if it is too long. */
+export function encodeVersions(versions: readonly LibraryVersion[]): Buffer {
   const text = Buffer.from(JSON.stringify(versions), "latin1");
   if (text.length > LIBRARIES_BYTES_MAX) throw TOO_MANY_LIBRARIES;
-  // Libraries go to every replica set, so it is not enough that this log has their format.
-  const refusal = store.log.refusalOfFormat(FUNCTIONS_FORMAT);
-  if (refusal !== undefined)
-    throw new CommandError(refusal.message.replace(/has no [^:]*/, "has no functions"));
   return text;
 }
 
@@ -119,7 +114,7 @@ export class FunctionLibraries {
 
   write(store: Store, versions: readonly LibraryVersion[]): void {
     if (Bun.deepEquals(versions, this.read(store))) return;
-    const text = encodeVersions(store, versions);
+    const text = encodeVersions(versions);
     const count = Math.ceil(text.length / PART_BYTES);
     const head = Buffer.concat([
       new Bun.CryptoHasher("sha1").update(text).digest(),

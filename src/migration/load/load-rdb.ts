@@ -15,7 +15,6 @@ import { assert } from "../../base/assert.ts";
 import { sleep } from "../../base/clock.ts";
 import type { File } from "../../base/disk/file-system.ts";
 import { StoreFault } from "../../base/errors.ts";
-import { NAN_FORMAT, REDIS8_FORMAT, SERIES_FORMAT } from "../../base/record/formats.ts";
 import { CommandError, OUT_OF_MEMORY, Refusal } from "../../base/reply-errors.ts";
 import { DATABASE_COUNT_MAX } from "../../base/slots/database.ts";
 import {
@@ -32,16 +31,9 @@ import type { ServerContext } from "../../execution/handler.ts";
 import { encodeVersions, type LibraryVersion } from "../../execution/scripts/function-libraries.ts";
 import { BeyondLimit } from "../../rdb/byte-reader.ts";
 import type { ImportReport } from "../../rdb/import-report.ts";
-import {
-  isRedis8Type,
-  type Obstacle,
-  shownKey,
-  UnheldValue,
-  unheldModuleValue,
-} from "../../rdb/obstacles.ts";
+import { type Obstacle, shownKey, UnheldValue } from "../../rdb/obstacles.ts";
 import { RdbFile, type RdbKey, StringBatch } from "../../rdb/rdb-file.ts";
 import type { RdbIndex } from "../../rdb/search-indexes.ts";
-import { unheldSeries } from "../../rdb/series/series-rules.ts";
 import { indexesOf } from "../../search/index/indexes.ts";
 import type { Job, Steps } from "../../store/jobs/job.ts";
 import { LONG_ELEMENTS } from "../../store/jobs/jobs.ts";
@@ -289,34 +281,19 @@ class RdbLoad {
     const { database, key, expiresAtMs, type } = item;
     const { survey } = this.#plan;
     try {
-      if (type === "time series") this.#requireFormat(SERIES_FORMAT, type);
-      else if (isRedis8Type(type)) this.#requireFormat(REDIS8_FORMAT, type);
       if (database >= this.#databaseCount) this.#meetDatabase(database, key, type);
       else if (expiresAtMs !== 0 && this.#expiryOf(expiresAtMs) <= this.#expiredMs)
         this.#report.expiredKeys++;
       else if (survey !== undefined) return await this.#surveyKey(item, survey);
       else return await (type === "string" ? this.#loadString(item) : this.#loadElements(item));
     } catch (thrown) {
-      const error = this.#explainNan(thrown === JOB_FAILED ? this.#jobError : thrown);
+      const error = thrown === JOB_FAILED ? this.#jobError : thrown;
       if (!isBeyondLimit(error)) throw error;
       this.#report.obstacles.meet({ ...obstacleOf(error), key, database, type });
     } finally {
       this.#rdb.onLongText = undefined;
     }
     if (type !== "string" && !this.#rdb.isValueWithin(SHORT_BYTES_MAX)) await this.#passElements();
-  }
-
-  /** Returns an obstacle in place of the refusal of a NaN, and any other error as it is. */
-  #explainNan(error: unknown): unknown {
-    const refusal = error instanceof Refusal && this.#store.log.refusalOfFormat(NAN_FORMAT);
-    const isOfNan = refusal instanceof Refusal && refusal.reply === (error as Refusal).reply;
-    return isOfNan ? unheldSeries(`while ${reasonOf(refusal)}`) : error;
-  }
-
-  #requireFormat(format: number, type: string): void {
-    const { log } = this.#store;
-    const refusal = log.format < format ? log.refusalOfFormat(format) : undefined;
-    if (refusal instanceof Refusal) throw unheldModuleValue(type, `while ${reasonOf(refusal)}`);
   }
 
   /** Passes a large value that is left out, which next() would do within one turn. */
@@ -491,7 +468,7 @@ class RdbLoad {
     const change = new LibraryChange(context, this.#libraries ?? []);
     if (this.#libraries === undefined) change.flush();
     change.load(Buffer.from(code), undefined);
-    encodeVersions(this.#store, change.versions);
+    encodeVersions(change.versions);
     this.#libraries = change.versions;
   }
 }

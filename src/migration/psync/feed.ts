@@ -297,15 +297,9 @@ export class Feed {
     return connection.ask(...words).finally(() => timer.cancel());
   }
 
-  async #askMark(connection: FeedConnection): Promise<string> {
-    const skips = this.#skips;
-    if (skips === undefined) return await connection.ask(...this.openingWords);
-    skips.isTargetLenient = true;
-    return await connection.ask(...this.openingWords, "LENIENT").catch((error: Error) => {
-      if (isPassing(error)) throw error;
-      skips.isTargetLenient = false;
-      return connection.ask(...this.openingWords);
-    });
+  #askMark(connection: FeedConnection): Promise<string> {
+    const lenience = this.#skips === undefined ? [] : ["LENIENT"];
+    return connection.ask(...this.openingWords, ...lenience);
   }
 
   async #greet(connection: FeedConnection): Promise<void> {
@@ -356,7 +350,6 @@ export class Feed {
         continue;
       }
       this.#sentCount++;
-      unit.batch = this.#skips?.sendable(unit.batch) ?? unit.batch;
       const { batch, from, to } = unit;
       const database = batch.database < databaseCount ? batch.database : 0;
       if (!(await connection.send(batch, database, { source, from, to }))) return;

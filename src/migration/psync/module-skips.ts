@@ -5,7 +5,6 @@
  *   the target                          left out
  *   answers an error within a batch     that command or sample (FEED OPEN … LENIENT)
  *   refuses a batch for one command     that command; the batch is sent again
- *   has a node without the type         all such keys and their commands, from then on
  */
 import { SERIES_TYPE, SKETCH_TYPES } from "../../base/record/data-types.ts";
 import { moduleIdOf } from "../../rdb/foreign-values.ts";
@@ -24,47 +23,24 @@ const RESTORE_WORDS = 4;
 const MODULE_ID_AT = 2;
 const VERSION_BITS = 1023n;
 
-/** The types that came with one format. */
-interface Family {
-  readonly name: string;
-  /** The type in a report, by the module's ID without its version. */
-  readonly types: ReadonlyMap<bigint, string>;
-  /** Matches the refusals of a target that is too old. */
-  readonly tooOld: RegExp;
-  hasCommand(name: string): boolean;
-}
+/** The type in a report, by the module's ID without its version. */
+const TYPES = new Map([
+  [moduleIdOf(SERIES_TYPE, 0), "time series"],
+  [VECTOR_SET_ID, "vector set"],
+  ...SKETCH_TYPES.map((type) => [moduleIdOf(type, 0), "sketch"] as const),
+]);
 
-const SERIES: Family = {
-  name: "time series",
-  types: new Map([[moduleIdOf(SERIES_TYPE, 0), "time series"]]),
-  tooOld: /^ERR (unknown command 'ts\.|a node of the cluster .* has no time series)/i,
-  hasCommand: (name) => name.startsWith("ts."),
-};
-
-const FAMILIES: readonly Family[] = [
-  SERIES,
-  {
-    name: "sketches and vector sets",
-    types: new Map([
-      [VECTOR_SET_ID, "vector set"],
-      ...SKETCH_TYPES.map((type) => [moduleIdOf(type, 0), "sketch"] as const),
-    ]),
-    tooOld: /^ERR (unknown command '(cf\.|vadd')|a node of the cluster .* has no vector sets)/i,
-    hasCommand: isRedis8Command,
-  },
-];
-
-/** Returns undefined unless the command restores a value of the family. */
-function restoredType({ types }: Family, words: EncodedCommand): string | undefined {
+/** Returns undefined unless the command restores a value of these types. */
+function restoredType(words: EncodedCommand): string | undefined {
   if (!words.lower(0).startsWith("restore") || words.count < RESTORE_WORDS) return undefined;
   const payload = words.word(RESTORE_WORDS - 1);
   if (payload[0] !== RdbType.MODULE || payload.length < MODULE_ID_AT + 8) return undefined;
-  return types.get(payload.readBigUInt64BE(MODULE_ID_AT) & ~VERSION_BITS);
+  return TYPES.get(payload.readBigUInt64BE(MODULE_ID_AT) & ~VERSION_BITS);
 }
 
-function familyOf(words: EncodedCommand): Family | undefined {
+function isOfTypes(words: EncodedCommand): boolean {
   const name = words.lower(0);
-  return FAMILIES.find((each) => each.hasCommand(name) || restoredType(each, words) !== undefined);
+  return name.startsWith("ts.") || isRedis8Command(name) || restoredType(words) !== undefined;
 }
 
 export class ModuleSkips {
@@ -72,27 +48,11 @@ export class ModuleSkips {
   readonly #warn: ((text: string) => void) | undefined;
   readonly #warnedReasons = new Set<string>();
   readonly #words = new EncodedCommand();
-  /** The families that the target is too old for. */
-  readonly #lacking = new Set<Family>();
-  /** False if the writer has refused LENIENT, as one without time series does. */
-  isTargetLenient = true;
 
   /** REQUIRES: the obstacles skip `modules`. */
   constructor(obstacles: Obstacles, warn: ((text: string) => void) | undefined) {
     this.#obstacles = obstacles;
     this.#warn = warn;
-  }
-
-  /** Returns the batch without the commands that the target is known to refuse. */
-  sendable(batch: CommandBatch): CommandBatch {
-    if (this.#lacking.size === 0) return batch;
-    return batch.without((index) => {
-      const family = familyOf(this.#read(batch, index));
-      const isLeftOut = family !== undefined && this.#lacking.has(family);
-      if (isLeftOut)
-        this.#count(batch, index, `a node of the target is too old for ${family.name}`);
-      return isLeftOut;
-    });
   }
 
   /** Returns the batch to send instead; undefined if none of these types is the cause. `index` is that of the refused command, if it is known. */
@@ -101,16 +61,10 @@ export class ModuleSkips {
     index: number | undefined,
     reply: string,
   ): CommandBatch | undefined {
-    const lacksType = reply.includes(SERIES_TYPE) && !this.isTargetLenient;
-    const lacking = lacksType ? SERIES : FAMILIES.find(({ tooOld }) => tooOld.test(reply));
-    if (lacking !== undefined && !this.#lacking.has(lacking)) {
-      this.#lacking.add(lacking);
-      return batch;
-    }
     if (index === undefined) return undefined;
     const words = this.#read(batch, index);
     const renamesSkipped = words.lower(0).startsWith("rename") && reply === "ERR no such key";
-    if (!renamesSkipped && familyOf(words) === undefined) return undefined;
+    if (!renamesSkipped && !isOfTypes(words)) return undefined;
     this.#count(batch, index, this.#reasonOf(reply));
     return batch.without((each) => each === index);
   }
@@ -135,8 +89,7 @@ export class ModuleSkips {
   #count(batch: CommandBatch, index: number, reason: string, keyAt = 1): void {
     const words = this.#words;
     const key = keyAt < words.count ? words.word(keyAt) : undefined;
-    const family = familyOf(words);
-    const type = family && restoredType(family, words);
+    const type = restoredType(words);
     const database = batch.databaseBefore(index);
     this.#obstacles.meet({ kind: "modules", reason, key, database, type });
     if (this.#warnedReasons.size === WARNINGS_MAX || this.#warnedReasons.has(reason)) return;

@@ -3,11 +3,10 @@
  *
  *     all entries, as JSON     \n change     \n change     …
  *
- * A change is JSON, too: the entries that have come, and the names that have gone. It saves writing a long catalog again, and needs
- * CATALOG_CHANGES_FORMAT. All functions work within the open unit.
+ * A change is JSON, too: the entries that have come, and the names that have gone. It saves writing a long catalog again.
+ * All functions work within the open unit.
  */
 import { latin1Of } from "../../base/bytes/bytes.ts";
-import { CATALOG_CHANGES_FORMAT } from "../../base/record/formats.ts";
 import type { Records } from "../../store/records/records.ts";
 import {
   type CatalogDifference,
@@ -58,19 +57,17 @@ export function readCatalog(records: Records): StoredCatalog {
   return { catalog, partCount, size: changedSize(NO_SIZE, { added: catalog, removed: [] }) };
 }
 
-/** `mayAppend`: all nodes read CATALOG_CHANGES_FORMAT. */
 export function writeCatalog(
   records: Records,
   before: StoredCatalog,
   difference: CatalogDifference,
-  mayAppend: boolean,
 ): StoredCatalog {
   const { partCount } = before;
   const catalog = changedCatalog(before.catalog, difference);
   const size = changedSize(before.size, difference);
   const file = new PartFile(records, KEY);
   const isWasteful = partCount * PART_BYTES > WASTE_FACTOR_MAX * size.bytes;
-  if (!mayAppend || partCount < LONG_PARTS_MIN || isWasteful) {
+  if (partCount < LONG_PARTS_MIN || isWasteful) {
     file.create();
     return { catalog, size, partCount: writeParts(file, 0, JSON.stringify(catalog)) };
   }
@@ -78,7 +75,6 @@ export function writeCatalog(
   const change: StoredChange = { added, removed: removed.map(({ name }) => name) };
   const last = file.read(partCount - 1)!;
   const text = `${latin1Of(last, 0, last.length)}\n${JSON.stringify(change)}`;
-  records.raiseFormat(CATALOG_CHANGES_FORMAT);
   return { catalog, size, partCount: writeParts(file, partCount - 1, text) };
 }
 

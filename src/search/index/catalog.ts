@@ -4,7 +4,6 @@
  * Each name has one entry. Replica sets exchange their entries, and the highest stamp wins. An entry with neither a definition nor a
  * target is a deletion.
  */
-import { SEARCH_FORMAT, SEARCH_RULES_FORMAT } from "../../base/record/formats.ts";
 import { CommandError } from "../../base/reply-errors.ts";
 import type { Language } from "../text/stems.ts";
 import type { VectorSpec } from "../vectors/vector-spec.ts";
@@ -121,14 +120,6 @@ export function isDeletion({ definition, target }: CatalogEntry): boolean {
 
 export function definitionsOf(catalog: IndexCatalog): IndexDefinition[] {
   return catalog.flatMap(({ definition }) => definition ?? []);
-}
-
-/** Returns the format that a log needs for the entries. */
-export function formatOfEntries(entries: IndexCatalog): number {
-  const hasRules = definitionsOf(entries).some(
-    (each) => (each.language ?? each.filter ?? scoreFieldOf(each)) !== undefined,
-  );
-  return hasRules ? SEARCH_RULES_FORMAT : SEARCH_FORMAT;
 }
 
 /** Returns each index with its aliases, and the arguments of FT.CREATE after its name. */

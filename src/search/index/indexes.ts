@@ -10,7 +10,7 @@
 
 import { assert } from "../../base/assert.ts";
 import { latin1Of } from "../../base/bytes/bytes.ts";
-import { CATALOG_CHANGES_FORMAT, SEARCH_FORMAT } from "../../base/record/formats.ts";
+import { SEARCH_FORMAT } from "../../base/record/formats.ts";
 import { SLOT_COUNT } from "../../base/slots/slot.ts";
 import type { Records } from "../../store/records/records.ts";
 import type { OpenIndexes, Store } from "../../store/store.ts";
@@ -20,7 +20,6 @@ import { StoreCacheHost } from "../shared/cache-host.ts";
 import { SetIndexes } from "../vector-sets/set-index.ts";
 import {
   definitionsOf,
-  formatOfEntries,
   type IndexCatalog,
   type IndexDefinition,
   isDeletion,
@@ -147,11 +146,9 @@ class Indexes implements IndexHook {
     const { added, removed } = difference;
     if (added.length === 0 && removed.length === 0) return;
     const definitions = new Map(added.map(({ name, definition }) => [name, definition]));
-    const mayAppend = this.#parts.log.refusalOfFormat(CATALOG_CHANGES_FORMAT) === undefined;
-    this.#records.raiseFormat(formatOfEntries(entries));
     this.asStored(() => {
       this.#records.isFreeing = entries.every(isDeletion);
-      const stored = writeCatalog(this.#records, before, difference, mayAppend);
+      const stored = writeCatalog(this.#records, before, difference);
       for (const index of removed.flatMap(({ name }) => this.named(name) ?? []))
         if (!isExtension(index.definition, definitions.get(index.definition.name))) index.drop();
       this.#records.isFreeing = false;

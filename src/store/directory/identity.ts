@@ -1,17 +1,22 @@
 /**
- * IDENTITY: what a data directory is. Written when it is created, and once more when it gets records that an older dkv would
- * not understand.
+ * IDENTITY: what a data directory is. Written when it is created, and again before its first record of a later
+ * format.
  *
- *   {"format":1,"directoryId":"<32 hex digits>","hashSeed":[low,high]}
+ *   {"format":12,"directoryId":"<32 hex digits>","hashSeed":[low,high]}
  *
- * A directory whose keys are placed by CRC-16 also has "slotHash":"crc16". An older dkv refuses it by its format.
+ * A directory whose keys are placed by CRC-16 also has "slotHash":"crc16".
  */
 
 import { z } from "zod";
 import type { FileSystem } from "../../base/disk/file-system.ts";
-import { hasContent, readConfirmedFile, replaceSmallFile } from "../../base/disk/whole-files.ts";
-import { CorruptionError, StartupError } from "../../base/errors.ts";
-import { CRC16_FORMAT } from "../../base/record/formats.ts";
+import {
+  hasContent,
+  readConfirmedFile,
+  removeIfPresent,
+  replaceSmallFile,
+} from "../../base/disk/whole-files.ts";
+import { CorruptionError, fitsDisk, StartupError } from "../../base/errors.ts";
+import { WRITTEN_FORMAT } from "../../base/record/formats.ts";
 import type { SlotHash } from "../../base/slots/slot.ts";
 import { FORMAT_MAX } from "../../wal/frame.ts";
 import { IDENTITY_FILE } from "./layout.ts";
@@ -59,15 +64,20 @@ export function openIdentity(
   if (fileSystem.exists(`${directory}/tables/CURRENT`)) {
     throw new CorruptionError("the directory holds data, but its identity is missing", { path });
   }
-  const view = new DataView(random.buffer, random.byteOffset, random.byteLength);
-  const identity: Identity = {
-    format: 1,
-    directoryId: Buffer.from(random.subarray(0, 16)).toString("hex"),
-    hashSeed: [view.getInt32(16, true), view.getInt32(20, true)],
-    ...(slotHash === "crc16" && { format: CRC16_FORMAT, slotHash }),
-  };
+  const identity = newIdentity(random, slotHash);
   writeIdentity(fileSystem, directory, identity);
   return identity;
+}
+
+/** `random` holds at least 24 random bytes. */
+export function newIdentity(random: Uint8Array, slotHash: SlotHash): Identity {
+  const view = new DataView(random.buffer, random.byteOffset, random.byteLength);
+  return {
+    format: WRITTEN_FORMAT,
+    directoryId: Buffer.from(random.subarray(0, 16)).toString("hex"),
+    hashSeed: [view.getInt32(16, true), view.getInt32(20, true)],
+    ...(slotHash === "crc16" && { slotHash }),
+  };
 }
 
 export function writeIdentity(fileSystem: FileSystem, directory: string, identity: Identity): void {
@@ -91,18 +101,39 @@ export class KeptIdentity {
     return this.#identity.format;
   }
 
-  /** Says that the directory has records of `format`: an older dkv refuses it from then on. */
+  /** Says that the directory has records of `format`: an older dkv refuses it from then on. Throws DiskFullError. */
   raiseFormat(format: number): void {
     if (format <= this.#identity.format) return;
     const raised = { ...this.#identity, format };
-    writeIdentity(this.#fileSystem, this.#directory, raised);
+    if (!fitsDisk(() => writeIdentity(this.#fileSystem, this.#directory, raised)))
+      this.#overwrite(raised);
     this.#identity = raised;
+  }
+
+  /**
+   * A deletion on a full disk needs the raise, too. This needs no block and no inode. It changes one sector and keeps the length
+   * of the file, so a crash leaves the old text or the new one. A second digit of the format takes the place of the newline.
+   */
+  #overwrite(identity: Identity): void {
+    const path = `${this.#directory}/${IDENTITY_FILE}`;
+    removeIfPresent(this.#fileSystem, `${path}.new`);
+    const file = this.#fileSystem.open(path, "read-write");
+    try {
+      file.write(Buffer.from(textOf(identity).trimEnd().padEnd(file.size(), "\n")), 0);
+      file.sync();
+    } finally {
+      file.close();
+    }
+    // The failed attempt may have got as far as its rename.
+    this.#fileSystem.syncDirectory(this.#directory);
   }
 
   /** Returns true if the file was damaged, and has been written again. */
   repair(): boolean {
     const path = `${this.#directory}/${IDENTITY_FILE}`;
-    if (hasContent(this.#fileSystem, path, textOf(this.#identity))) return false;
+    const text = textOf(this.#identity);
+    if ([text, text.trimEnd()].some((each) => hasContent(this.#fileSystem, path, each)))
+      return false;
     writeIdentity(this.#fileSystem, this.#directory, this.#identity);
     return true;
   }

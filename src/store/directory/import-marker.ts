@@ -5,20 +5,22 @@
  *     IMPORTING   an import has begun: the store has only a part of the data, and must not be served
  *     IMPORTED    the same file, renamed when all data was durable; or that of a start with `replicaof`
  *
- * During an import the identity has FEED_FORMAT, so a version that does not know IMPORTING refuses the directory.
+ * During an import the identity has at least FEED_FORMAT, so a version that does not know IMPORTING refuses the directory.
  */
 
 import { z } from "zod";
 import type { FileSystem } from "../../base/disk/file-system.ts";
-import {
-  readConfirmedFile,
-  replaceSmallFile,
-  writeSmallFile,
-} from "../../base/disk/whole-files.ts";
+import { readConfirmedFile, replaceSmallFile } from "../../base/disk/whole-files.ts";
 import { StartupError } from "../../base/errors.ts";
-import { FEED_FORMAT } from "../../base/record/formats.ts";
+import { FEED_FORMAT, WRITTEN_FORMAT } from "../../base/record/formats.ts";
 import type { SlotHash } from "../../base/slots/slot.ts";
-import { type Identity, KeptIdentity, openIdentity, readIdentity } from "./identity.ts";
+import {
+  type Identity,
+  newIdentity,
+  openIdentity,
+  readIdentity,
+  writeIdentity,
+} from "./identity.ts";
 import {
   dataFilesIn,
   EXPORTED_FILE,
@@ -103,11 +105,14 @@ export class ImportMarker {
     const fileSystem = this.#fileSystem;
     if (this.isImported) this.#remove(IMPORTED_FILE);
     if (this.#has(EXPORTED_FILE)) this.#remove(EXPORTED_FILE);
-    const identity = openIdentity(fileSystem, this.#directory, random, slotHash);
+    const identity = this.#has(IDENTITY_FILE)
+      ? openIdentity(fileSystem, this.#directory, random, slotHash)
+      : newIdentity(random, slotHash);
     const text = `${JSON.stringify({ directoryId: identity.directoryId, ...record })}\n`;
-    writeSmallFile(fileSystem, this.#path(IMPORTING_FILE), text, "synced");
-    fileSystem.syncDirectory(this.#directory);
-    new KeptIdentity(fileSystem, this.#directory, identity).raiseFormat(FEED_FORMAT);
+    // The marker comes first: that of a discarded import names another identity.
+    replaceSmallFile(fileSystem, this.#path(IMPORTING_FILE), text);
+    const format = Math.max(identity.format, WRITTEN_FORMAT);
+    writeIdentity(fileSystem, this.#directory, { ...identity, format });
   }
 
   /** REQUIRES: all data is durable. */
@@ -117,8 +122,8 @@ export class ImportMarker {
   }
 
   /**
-   * Deletes the store of an import that has not finished. After a crash within begin() it deletes IMPORTING instead: an older
-   * version may have written since. Throws StartupError for any other store. REQUIRES: isImporting; the store is closed.
+   * Deletes the store of an import that has not finished. Beside an earlier format it deletes IMPORTING instead: begin() has
+   * crashed, and an older version may have written since. Throws StartupError for any other store. REQUIRES: isImporting; the store is closed.
    */
   discardUnfinished(): void {
     if (this.hasStore) this.#discardStore();

@@ -8,14 +8,13 @@
  * The score of a hash's field is its expiry, or 0. Only fields that expire go on to the ordered pages (collections/field-expiries.ts).
  */
 
-import { ANY_SIZE_FORMAT } from "../../base/record/formats.ts";
 import { orderHash } from "../../base/record/order-hash.ts";
 import { integerAt } from "../../base/text/integer.ts";
 import { LONG_PACKED_BYTES_MAX, PACKED_BYTES_MAX } from "../types/collections/collection.ts";
 import type { Collections } from "../types/collections/collections.ts";
 import { EncodingFlag, HEADER_BYTES, PageContent } from "../types/collections/page.ts";
 import { encodeRoot, newRoot, type Root } from "../types/collections/root.ts";
-import { LONG_MEMBER, WHOLE_BYTES_MAX } from "../types/collections/sorted-set.ts";
+import { WHOLE_BYTES_MAX } from "../types/collections/sorted-set.ts";
 import { DistinctNames, type ScoreMerge } from "./distinct-names.ts";
 import { type ElementSink, type JobElement, Relay } from "./element.ts";
 import { ElementQueue } from "./element-queue.ts";
@@ -272,8 +271,6 @@ export class NamedBuilder extends DistinctNames implements CollectionBuilder {
     if (score !== 0 && this.#content === PageContent.HASH)
       this.#earliestExpiry = Math.min(this.#earliestExpiry, score);
     const isLongMember = to - from > WHOLE_BYTES_MAX && this.#content === PageContent.SORTED_SET;
-    if (isLongMember && !this.#job.parts.records.useFormat(ANY_SIZE_FORMAT, true))
-      throw LONG_MEMBER;
     if (isLongMember) this.#longStarts ??= new LongStarts();
     if (isLongMember) this.#longStarts!.count(element);
     this.#packedBytes += packedBodyBytes(this.#content, element) + COLUMN_BYTES;

@@ -8,12 +8,7 @@ import { writeVarint } from "../../base/bytes/varint.ts";
 import { giveBuffer, takeBuffer } from "../../base/memory/buffer-pool.ts";
 import { CHUNK_BYTES } from "../../base/record/record.ts";
 import { TIME_BYTES } from "../types/collections/field-expiries.ts";
-import {
-  CONTINUED_BYTES,
-  isToBeContinued,
-  NAME_BYTES_MAX,
-  reverseBits,
-} from "../types/collections/hashed-pages.ts";
+import { CONTINUED_BYTES, NAME_BYTES_MAX, reverseBits } from "../types/collections/hashed-pages.ts";
 import { INLINE_BYTES_MAX, STRINGS_BASE } from "../types/collections/long-strings.ts";
 import {
   beginCutElement,
@@ -40,7 +35,7 @@ import {
 } from "../types/collections/page.ts";
 import { TOO_LONG } from "../types/collections/parts.ts";
 import type { Root } from "../types/collections/root.ts";
-import { HELD_BYTES, WHOLE_BYTES_MAX } from "../types/collections/sorted-set.ts";
+import { HELD_BYTES } from "../types/collections/sorted-set.ts";
 import type { JobElement } from "./element.ts";
 import type { StagedParts } from "./staged-parts.ts";
 
@@ -180,8 +175,7 @@ export class HashedWriter extends PageWriter {
     const { content } = this.root;
     const { bytes, page } = this.#open;
     const size = hashedBodyBytes(content, element);
-    if (page.length > CONTINUED_BYTES && isToBeContinued(page, size, this.parts))
-      this.#continuePage();
+    if (page.length > CONTINUED_BYTES) this.#continuePage();
     const start = this.#open.append(size, reverseBits(element.order));
     const { from, to } = element;
     const at =
@@ -223,7 +217,7 @@ export class OrderedWriter extends PageWriter {
   /** The element's order is its score, and its value what HashedWriter.add() has returned. */
   addToSortedSet({ bytes, from, to, order, valueBytes, valueFrom, valueTo }: JobElement): void {
     const leaf = this.#levels[0]!;
-    const isCut = valueTo > valueFrom && this.parts.useAnySize(to - from > WHOLE_BYTES_MAX);
+    const isCut = valueTo > valueFrom;
     const end = isCut ? from + HELD_BYTES : to;
     const length = SCORE_BYTES + end - from;
     let at = this.#append(0, isCut ? cutElementBytes(length) : stringBytes(length), 1);

@@ -4,14 +4,12 @@
  */
 import { assert } from "../../base/assert.ts";
 import { copyBytes } from "../../base/bytes/bytes.ts";
-import { ANY_SIZE_FORMAT } from "../../base/record/formats.ts";
 import {
   CHUNK_SUB_KEY_BYTES,
   RECORD_HEADER_BYTES,
   RecordType,
   VERSION_BYTES,
 } from "../../base/record/record.ts";
-import { COLLECTIONS_FORMAT } from "../../wal/frame.ts";
 import { refuseMoreParts } from "../records/long-keys.ts";
 import { NO_BYTES } from "../types/collections/page.ts";
 import type { Job, Outlet, Steps } from "./job.ts";
@@ -44,11 +42,6 @@ export class StagedParts implements Outlet {
     return this.#offsets[end]! - this.#offsets[first]! + (end - first) * this.#overheadBytes;
   }
 
-  /** As that of PartRecords. */
-  useAnySize(isNeeded: boolean): boolean {
-    return this.#job.parts.records.useFormat(ANY_SIZE_FORMAT, isNeeded);
-  }
-
   /** Copies bytes[start, end) as the part `number`. */
   add(number: number, bytes: Uint8Array, start: number, end: number): void {
     refuseMoreParts(this.#job.target!.length, this.#job.partsBefore, ++this.#addedCount);
@@ -76,8 +69,6 @@ export class StagedParts implements Outlet {
 
   #begin(): void {
     const { records } = this.#job.parts;
-    // The parts come before the record whose type shows the format.
-    records.raiseFormat(COLLECTIONS_FORMAT);
     this.#version = records.nextSequence;
     this.#job.selectTarget();
     records.parts.writeMarker(this.#version);

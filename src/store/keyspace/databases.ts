@@ -87,7 +87,6 @@ export class Databases {
     const { lsm, memtable } = this.#parts;
     const [startSlot, endSlot] = [firstSlotOf(first), endSlotOf(last)];
     this.#guards.noteDeletion(startSlot, endSlot);
-    // A directory that has never used these spaces stays in format 1.
     const isUsed =
       memtable.hasOtherSpaces ||
       lsm.tables.some((table) => overlapsSlots(table, startSlot, endSlot));

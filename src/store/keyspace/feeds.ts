@@ -9,7 +9,6 @@
  * A source's mark is written in the unit of its commands. After a crash or a failover it tells exactly which have been applied.
  */
 
-import { FEED_FORMAT } from "../../base/record/formats.ts";
 import { RecordType } from "../../base/record/record.ts";
 import { Refusal } from "../../base/reply-errors.ts";
 import { SYSTEM_DATABASE } from "../../base/slots/database.ts";
@@ -88,7 +87,6 @@ export class Feeds {
     if (value.length > RECORD_BYTES_MAX) throw TOO_MANY;
     const { space } = records;
     const before = this.#sources.all;
-    records.raiseFormat(FEED_FORMAT);
     records.space = SYSTEM_DATABASE;
     records.select(FEEDS_KEY.bytes, 0, FEEDS_KEY.bytes.length);
     records.append(RecordType.VALUE, 0, value, 0, value.length, 0);

@@ -4,14 +4,11 @@
  *     the unit is short ───────────────────────► SEGMENT_FULL: it runs again in the next segment
  *     it is long ──────────────────────────────► SEGMENT_NARROW: it runs again in a wide segment (segments.ts)
  *     it begins a frame of a wide segment ─────► it continues beyond the size of a segment
- *     it exceeds the limit or the disk, or
- *     a node of the cluster is older ──────────► a Refusal; a unit that may fit an ordinary segment tries that first
+ *     it exceeds the limit or the disk ────────► a Refusal; a unit that may fit an ordinary segment tries that first
  *
  * A unit stays within one frame however long it is. So commit, truncation, elections and checkpoints never meet a part of one.
  */
-import { DiskFullError } from "../../base/errors.ts";
 import { notePassing } from "../../base/memory/passing-buffer.ts";
-import { ANY_SIZE_FORMAT } from "../../base/record/formats.ts";
 import { Refusal, TooLarge } from "../../base/reply-errors.ts";
 import type { Log } from "../../wal/log.ts";
 import type { StoreOptions } from "../store-options.ts";
@@ -55,7 +52,7 @@ export class WideUnits {
 
   /** Most bytes that one unit can write now. */
   get bytesMax(): number {
-    return this.#refusalOfFormat() === undefined ? this.#limit : this.#log.unitBytesMax;
+    return Math.max(this.#log.unitBytesMax, this.#options.unitBytesMax ?? 0);
   }
 
   /** As bytesMax, as far as the disk has room. */
@@ -68,10 +65,6 @@ export class WideUnits {
     const { isHeavy, images, imageBytes } = this.#segments.residents.at(-1)!.memory;
     const bytesMax = this.#options.valueBytesMax * IMAGE_BYTES_PER_VALUE_BYTE;
     return !isHeavy || (imageBytes < bytesMax && images.length < IMAGE_ARENAS_MAX);
-  }
-
-  get #limit(): number {
-    return Math.max(this.#log.unitBytesMax, this.#options.unitBytesMax ?? 0);
   }
 
   /** Called after Log.reserve(bytes) has failed. Returns the offset of the record, or throws an Interrupt or a Refusal. */
@@ -111,25 +104,14 @@ export class WideUnits {
     const log = this.#log;
     if (log.unitBytes + bytes <= log.unitBytesMax * LONG_SHARE) throw SEGMENT_FULL;
     this.#diskBytes = this.#measureDisk();
-    this.#refuse(this.#refusalOfFormat() ?? this.#refusalOfSize(bytes), bytes);
+    this.#refuse(this.#refusalOfSize(bytes), bytes);
     if (!log.canExtendRoom) throw SEGMENT_NARROW;
-    try {
-      log.raiseFormat(ANY_SIZE_FORMAT);
-    } catch (error) {
-      throw error instanceof DiskFullError ? NO_DISK_ROOM : error;
-    }
   }
 
   /** Throws `refusal` if there is one, or SEGMENT_FULL if the unit may still fit an ordinary segment. */
   #refuse(refusal: Error | undefined, bytes: number): void {
     if (refusal === undefined) return;
     throw this.#log.unitBytes + bytes <= this.#log.unitBytesMax ? SEGMENT_FULL : refusal;
-  }
-
-  /** An older replica would exit on a frame that is longer than its segments. */
-  #refusalOfFormat(): Error | undefined {
-    const log = this.#log;
-    return log.format >= ANY_SIZE_FORMAT ? undefined : log.refusalOfFormat(ANY_SIZE_FORMAT);
   }
 
   #refusalOfSize(bytes: number): Refusal | undefined {
@@ -143,7 +125,7 @@ export class WideUnits {
   #tooLarge(): Refusal {
     const most = this.#options.replication === undefined ? "1 GiB" : "64 MiB in a cluster";
     return new TooLarge(
-      `OOM the command, transaction or script writes more than ${this.#limit} bytes, and nothing was written: divide its work, or raise maxmemory (the limit grows with it up to ${most})`,
+      `OOM the command, transaction or script writes more than ${this.bytesMax} bytes, and nothing was written: divide its work, or raise maxmemory (the limit grows with it up to ${most})`,
     );
   }
 }

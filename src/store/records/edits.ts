@@ -18,7 +18,6 @@ import { copyFewBytes } from "../../base/bytes/bytes.ts";
 import { writeVarint } from "../../base/bytes/varint.ts";
 import { StoreFault } from "../../base/errors.ts";
 import { ByteEdit, EDIT_BYTES_MAX } from "../../base/record/byte-edit.ts";
-import { EDIT_FORMAT } from "../../base/record/formats.ts";
 import { partNumberOf } from "../../base/record/part-groups.ts";
 import { guardOf, KEY_TARGET, PATCH_KEY_BYTES_MAX, targetOfPart } from "../../base/record/patch.ts";
 import {
@@ -92,10 +91,10 @@ export class Edits {
     return this.#wideUnits.hasRoomForImage && this.#allow();
   }
 
-  /** Returns true if key, slot and cluster allow edits of the selection. Raises the format for them. */
+  /** Returns true if key and slot allow edits of the selection. */
   #allow(): boolean {
     const { query, patches, slot } = this.#records;
-    return query.keyEnd - query.keyStart <= PATCH_KEY_BYTES_MAX && patches.allow(slot, EDIT_FORMAT);
+    return query.keyEnd - query.keyStart <= PATCH_KEY_BYTES_MAX && patches.isAllowedIn(slot);
   }
 
   /**

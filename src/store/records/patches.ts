@@ -9,7 +9,7 @@
  *   - a record in the open frame: it can change where it lies, and logs nothing more. So a record is put there once its patches in
  *     that frame are about as long as itself
  *   - a unit that has changed many records already, so long units need no more memory and no more undo than whole records
- *   - a slot that is being sent to another replica set, and a cluster with an older node
+ *   - a slot that is being sent to another replica set
  *
  * Nothing changes before end() has room in the log. The key stays selected, but any of its parts may be.
  *
@@ -19,8 +19,7 @@
 import { assert, INVARIANTS } from "../../base/assert.ts";
 import { copyBytes, copyFewBytes, equalBytes } from "../../base/bytes/bytes.ts";
 import { writeVarint } from "../../base/bytes/varint.ts";
-import { DiskFullError, StoreFault } from "../../base/errors.ts";
-import { PATCH_FORMAT } from "../../base/record/formats.ts";
+import { StoreFault } from "../../base/errors.ts";
 import {
   type ApplyEntry,
   ENTRY_HEAD_BYTES_MAX,
@@ -128,7 +127,6 @@ export interface PatchedRecords {
   readonly indexHash: number;
   findPosition(): number;
   readonly frame: { has(position: number): boolean };
-  useFormat(format: number, isNeeded: boolean): boolean;
   beginWrites(): void;
   layPatch(bytes: Uint8Array, length: number, changesKey: boolean): number;
   noteWrite(isUse: boolean): void;
@@ -136,7 +134,6 @@ export interface PatchedRecords {
 
 export class Patches {
   readonly #records: PatchedRecords;
-  readonly #log: Log;
   readonly #memtable: Memtable;
   readonly #changes: RecordChanges;
   readonly #applyEntry: ApplyEntry;
@@ -152,15 +149,11 @@ export class Patches {
   #isFirst = false;
   readonly #differences = new Operations();
   readonly #base = new RecordView();
-  /** The last frame for which a format could not be raised, and that format. */
-  #refusedIndex = 0;
-  #refusedFormat = 0;
   /** 1 for each slot that gets no patches. */
   readonly #isWhole = new Uint8Array(STORED_SLOT_COUNT);
 
   constructor(records: PatchedRecords, parts: PatchParts, changes: RecordChanges) {
     this.#records = records;
-    this.#log = parts.log;
     this.#memtable = parts.memtable;
     this.#applyEntry = parts.applyEntry;
     this.#changes = changes;
@@ -172,9 +165,9 @@ export class Patches {
     for (const { start, end } of slots) this.#isWhole.fill(1, start, end + 1);
   }
 
-  /** Returns true if `slot` may get patches of `format`. Raises the log to that. */
-  allow(slot: number, format: number): boolean {
-    return this.#isWhole[slot] === 0 && (this.#log.format >= format || this.#raiseFormat(format));
+  /** Returns true if `slot` may get patches. */
+  isAllowedIn(slot: number): boolean {
+    return this.#isWhole[slot] === 0;
   }
 
   /** Begins a patch of the selected key. `version` is that of its parts; 0 if the patch changes none. */
@@ -261,22 +254,7 @@ export class Patches {
   /** Whether a record that is no dirty image may become one. */
   #mayBegin(position: number, keyBytes: number, valueBytes: number): boolean {
     if (keyBytes > PATCH_KEY_BYTES_MAX || valueBytes > CHUNK_BYTES) return false;
-    if (this.#records.frame.has(position)) return false;
-    return this.#log.format >= PATCH_FORMAT || this.#raiseFormat(PATCH_FORMAT);
-  }
-
-  /** Asks once a frame, since the answer looks at all nodes. */
-  #raiseFormat(format: number): boolean {
-    if (this.#refusedIndex === this.#log.openIndex && format >= this.#refusedFormat) return false;
-    try {
-      if (this.#records.useFormat(format, true)) return true;
-    } catch (error) {
-      // The whole record may still fit.
-      if (!(error instanceof DiskFullError)) throw error;
-    }
-    this.#refusedIndex = this.#log.openIndex;
-    this.#refusedFormat = format;
-    return false;
+    return !this.#records.frame.has(position);
   }
 
   #addPage(entry: Entry, page: ChangedPage, wordAt: number): number {

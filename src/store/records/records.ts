@@ -37,7 +37,6 @@ import {
 import type { Lsm } from "../../lsm/lsm.ts";
 import type { Memtable } from "../../lsm/memtable/memtable.ts";
 import { FindStatus } from "../../lsm/table/table-reader.ts";
-import { COLLECTIONS_FORMAT } from "../../wal/frame.ts";
 import type { Log } from "../../wal/log.ts";
 import type { CommitPipeline } from "../log/commit-pipeline.ts";
 import { COLD_READ, UnitWork } from "../units/interrupt.ts";
@@ -460,7 +459,6 @@ export class Records {
     const allFlags = this.#writer.check(type, flags, value, start, end, expiry);
     this.#needSlot();
     assert(query.slot < STORED_SLOT_COUNT, "a key is in no key space");
-    if (type >= RecordType.PACKED || this.space !== 0) this.raiseFormat(COLLECTIONS_FORMAT);
     if (subKeyBytes === 0 && isLiveType(type)) this.#checkSpace();
     try {
       this.#writer.lay(type, allFlags, value, start, end, expiry, room);
@@ -499,18 +497,7 @@ export class Records {
     if (refusal !== undefined) throw refusal;
   }
 
-  /**
-   * Returns true if the log has `format`. If records of it are needed, raises the log first, unless a node of the cluster would not
-   * read them.
-   */
-  useFormat(format: number, isNeeded: boolean): boolean {
-    if (this.#log.format >= format) return true;
-    if (!isNeeded || this.#log.refusalOfFormat(format) !== undefined) return false;
-    this.raiseFormat(format);
-    return true;
-  }
-
-  /** Announces records of `format`. Throws a Refusal while a node of the cluster would not read them. */
+  /** Announces records of a format above WRITTEN_FORMAT. Throws a Refusal while a node of the cluster would not read them. */
   raiseFormat(format: number): void {
     try {
       this.#log.raiseFormat(format);

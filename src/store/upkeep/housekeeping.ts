@@ -24,7 +24,7 @@ import { DiskHealth } from "./disk-health.ts";
 import { DiskSpace } from "./disk-space.ts";
 import { DATA_FULL, type EvictingStore, Eviction } from "./eviction.ts";
 import { ExpiryRounds } from "./expiry-rounds.ts";
-import { raiseTableFormat, raiseWithFrame } from "./format-raise.ts";
+import { raiseWithFrame } from "./format-raise.ts";
 import { KeyRemover, type RemovingStore } from "./key-remover.ts";
 import { ManualCompaction } from "./manual-compaction.ts";
 import { Scrub } from "./scrub.ts";
@@ -153,7 +153,6 @@ export class Housekeeping {
     if (!isNearLimit || space !== "busy") this.#tidying.tidy(space, !isNearLimit);
     if (!this.mayWrite) return;
     segments.endWide();
-    raiseTableFormat(this.#parts);
     this.#store.indexes.maintain();
     this.#resumeWork();
     if (pipeline.isTimeStill && this.#haveSomeTime(log.clockMs)) this.tellTime();

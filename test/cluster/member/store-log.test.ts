@@ -5,7 +5,6 @@ import { sleep } from "../../../src/base/clock.ts";
 import type { FileSystem } from "../../../src/base/disk/file-system.ts";
 import { CorruptionError, DiskFullError } from "../../../src/base/errors.ts";
 import { MemoryAccount } from "../../../src/base/memory/memory-account.ts";
-import { RECEIPT_FORMAT } from "../../../src/base/record/formats.ts";
 import { StoreLog } from "../../../src/cluster/member/store-log.ts";
 import { InlineExecutor } from "../../../src/lsm/worker/storage-executor.ts";
 import type { StorageJob, StorageResult } from "../../../src/lsm/worker/storage-job.ts";
@@ -114,7 +113,6 @@ test("a log with receipts keeps its last 40 s within the budget, though no node 
   const clock = new SimulatedClock(START_MS, true);
   const log = await open(new MemoryFileSystem(), "always", undefined, clock, replication);
   await lead(log);
-  partsOf(log.store).log.raiseFormat(RECEIPT_FORMAT);
   const firstAfterWrites = async () => {
     for (let at = 0; at < FRAMES; at++) {
       await write(log, at);

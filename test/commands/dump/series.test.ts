@@ -1,8 +1,6 @@
 /** DUMP and RESTORE of time series. migration/series.long.ts has the tools. */
 import { afterAll, beforeAll, beforeEach, expect, test } from "bun:test";
-import { SERIES_FORMAT } from "../../../src/base/record/formats.ts";
 import { Aggregation } from "../../../src/base/record/series-shape.ts";
-import { Refusal } from "../../../src/base/reply-errors.ts";
 import { RdbReader } from "../../../src/rdb/rdb-reader.ts";
 import { RdbWriter } from "../../../src/rdb/rdb-writer.ts";
 import {
@@ -187,17 +185,6 @@ test.each<[string, Piece, string]>([
     ]);
   },
 );
-
-test("RESTORE of a long series asks for the format before its first record", async () => {
-  const node = await LoadingServer.start();
-  const { log } = node.server.context.store;
-  log.refusalOfFormat = (format) => (format < SERIES_FORMAT ? undefined : new Refusal("ERR old"));
-  const { nextSequence } = log;
-  const value = seriesValue(8, plainHead(), plainChunk([...new Array(999).keys()]));
-  expect(await node.ask("RESTORE", "k", "0", modulePayload(value))).toBe("-ERR old");
-  expect(log.nextSequence).toBe(nextSequence);
-  await node.stop();
-});
 
 test("a damaged payload changes nothing, or gives a sound series (seed 2)", async () => {
   const random = seededRandom(2);

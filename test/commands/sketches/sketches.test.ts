@@ -1,10 +1,7 @@
 /** The commands of sketches at one node. journeys.long.ts has the ways in and out. */
-import { afterAll, beforeAll, beforeEach, expect, setDefaultTimeout, spyOn, test } from "bun:test";
-import { REDIS8_FORMAT } from "../../../src/base/record/formats.ts";
-import { Refusal } from "../../../src/base/reply-errors.ts";
+import { afterAll, beforeAll, beforeEach, expect, setDefaultTimeout, test } from "bun:test";
 import { crc64 } from "../../../src/rdb/crc64.ts";
 import { footerOf } from "../../../src/rdb/rdb-writer.ts";
-import { Log } from "../../../src/wal/log.ts";
 import { playScript } from "../../golden/script-files.ts";
 import { imageOf, StartingNode } from "../../migration/load/starting-node.ts";
 import { askLines, SKETCH_KEYS, SketchModel } from "../../model/sketch-model.ts";
@@ -158,21 +155,3 @@ test.each(SMALL)(
     }
   },
 );
-
-test("each command that creates a sketch asks the gate before its first record", async () => {
-  const raise = spyOn(Log.prototype, "raiseFormat").mockReturnValue(undefined);
-  const node = await new StartingNode(imageOf({})).start();
-  raise.mockRestore();
-  const { log } = node.server.context.store;
-  log.refusalOfFormat = (format) => (format < REDIS8_FORMAT ? undefined : new Refusal("ERR old"));
-  const old = await RawConnection.open(node.port);
-  const { nextSequence } = log;
-  for (const create of ["CF.ADD k a", ...SMALL.map(([line]) => line!)]) {
-    await askLines(dkv.port, "DEL k", create);
-    expect(await askValue(old, ...create.split(" "))).toBe("-ERR old");
-    expect(await askValue(old, "RESTORE", "k", "0", `${await ask("DUMP k")}`)).toBe("-ERR old");
-  }
-  expect(log.nextSequence).toBe(nextSequence);
-  old.close();
-  await node.stop();
-});

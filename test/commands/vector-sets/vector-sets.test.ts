@@ -1,6 +1,5 @@
 /** Vector sets against their model, at their limits, and with malformed input. */
 import { afterAll, beforeAll, beforeEach, expect, spyOn, test } from "bun:test";
-import { REDIS8_FORMAT } from "../../../src/base/record/formats.ts";
 import { Refusal } from "../../../src/base/reply-errors.ts";
 import { encodeShape } from "../../../src/base/vectors/set-shape.ts";
 import { crc64 } from "../../../src/rdb/crc64.ts";
@@ -13,7 +12,6 @@ import { PartNumber } from "../../../src/search/vectors/field-parts.ts";
 import { atOnce } from "../../../src/store/jobs/job.ts";
 import { LONG_ELEMENTS } from "../../../src/store/jobs/jobs.ts";
 import type { VectorSet } from "../../../src/store/types/vector-sets/vector-set.ts";
-import { Log } from "../../../src/wal/log.ts";
 import { imageOf, StartingNode } from "../../migration/load/starting-node.ts";
 import { askLines } from "../../model/sketch-model.ts";
 import {
@@ -328,26 +326,6 @@ test(`malformed filters, attributes and payloads get an answer, seed ${SEED}`, a
   });
   expect([...(await kindsOf(restores))]).toEqual(expect.arrayContaining(["OK", "-ERR Bad dat"]));
   expect(await checkIndexes(storeOf())).toEqual([]);
-});
-
-test("nothing is logged while the cluster cannot have the format", async () => {
-  // The job for a long payload writes in units of its own.
-  await addAround(120);
-  const payload = `${await ask("DUMP k")}`;
-  const raise = spyOn(Log.prototype, "raiseFormat").mockImplementation(() => undefined);
-  const node = await new StartingNode(imageOf({})).start();
-  raise.mockRestore();
-  const { log } = node.server.context.store;
-  log.refusalOfFormat = (format) => (format < REDIS8_FORMAT ? undefined : new Refusal("ERR old"));
-  const { nextSequence } = log;
-  const requests = [
-    "VADD k VALUES 1 1 a".split(" "),
-    ["RESTORE", "k", "0", payloadOf(Buffer.from(REDUCED, "hex"))],
-    ["RESTORE", "k", "0", payload],
-  ];
-  expect(await askAll(node.port, requests)).toEqual(requests.map(() => "-ERR old"));
-  expect(log.nextSequence).toBe(nextSequence);
-  await node.stop();
 });
 
 test.each<[string, (set: VectorSet) => unknown]>([

@@ -1,5 +1,6 @@
 /** A start beside Redis's files. */
-import { expect, spyOn, test } from "bun:test";
+
+import { expect, test } from "bun:test";
 import { randomBytes } from "node:crypto";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -8,8 +9,7 @@ import { DiskError, StartupError } from "../../../src/base/errors.ts";
 import { ORIGIN_FIELD } from "../../../src/migration/files/known-files.ts";
 import { passRedisFiles } from "../../../src/migration/load/first-start.ts";
 import { checkDirectory } from "../../../src/store/check/check-directory.ts";
-import { readIdentity } from "../../../src/store/directory/identity.ts";
-import { Log } from "../../../src/wal/log.ts";
+import { readIdentity, writeIdentity } from "../../../src/store/directory/identity.ts";
 import { string } from "../../commands/dump/old-encodings.ts";
 import { CrashStates, seededRandom } from "../../support/crash-states.ts";
 import { askAll, until } from "../../support/dkv-cluster.ts";
@@ -169,15 +169,13 @@ test("data that dkv cannot hold stops the start, unless import-skip names it", a
 });
 
 test("a directory that has data is refused beside other files, and keeps its data", async () => {
-  // The directory keeps the first format, as one of an older version.
-  const raise = spyOn(Log.prototype, "raiseFormat").mockReturnValue(undefined);
-  const first = await beside({})
-    .start()
-    .finally(() => raise.mockRestore());
+  const first = await beside({}).start();
   const client = await RawConnection.open(first.port);
   await askValue(client, "SET", "own", "1");
   client.close();
   await first.stop();
+  const identity = readIdentity(first.fileSystem, DIRECTORY);
+  writeIdentity(first.fileSystem, DIRECTORY, { ...identity, format: 1 });
   // With IMPORTING: an older version has started after a crash at the beginning of an import.
   for (const extra of [{}, { IMPORTING: "" }]) {
     const image = [...first.fileSystem.image(), ...imageOf({ "dump.rdb": RDB, ...extra })];

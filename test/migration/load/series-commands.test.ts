@@ -1,10 +1,8 @@
 /** Commands on time series in an AOF, which run as those of a followed server do; and the directives for new series. */
 import { expect, test } from "bun:test";
-import { Refusal } from "../../../src/base/reply-errors.ts";
 import { askAll } from "../../support/dkv-cluster.ts";
 import { encodeRequest } from "../../support/raw-connection.ts";
-import { LoadingServer, START_MS } from "./loading-server.ts";
-import { keyOf, rdbOf } from "./rdb-bytes.ts";
+import { START_MS } from "./loading-server.ts";
 import { modulePayload, plainChunk, plainHead, seriesValue } from "./series-bytes.ts";
 import { imageOf, StartingNode } from "./starting-node.ts";
 
@@ -103,26 +101,6 @@ test.each(["9007199254740992 NaN", "9007199254740992 1"])(
     expect(replies.slice(-2)).toEqual([expect.stringContaining("TSDB"), ""]);
   },
 );
-
-test("a series of a copy is an obstacle while a node is too old for it", async () => {
-  const server = await LoadingServer.start();
-  const rdb = rdbOf("REDIS0012", keyOf(7, "k", seriesValue(8, plainHead(), plainChunk([1]))));
-  server.server.context.store.log.refusalOfFormat = () => new Refusal("ERR a node is old");
-  await expect(server.load(rdb).finally(() => server.stop())).rejects.toMatchObject({
-    kind: "modules",
-  });
-});
-
-test("a NaN of a copy is an obstacle while a node is too old for it", async () => {
-  const server = await LoadingServer.start();
-  const chunk = plainChunk([1], () => Number.NaN);
-  const rdb = rdbOf("REDIS0012", keyOf(7, "k", seriesValue(9, plainHead(), chunk)));
-  server.server.context.store.log.refusalOfFormat = (format) =>
-    format > 8 ? new Refusal("ERR a node is old") : undefined;
-  await expect(server.load(rdb).finally(() => server.stop())).rejects.toMatchObject({
-    kind: "modules",
-  });
-});
 
 test("the directives are the defaults of new series, and the policy also counts for older ones", async () => {
   const [, created, , own, , old] = (

@@ -68,7 +68,6 @@ class ModelWriter {
   #answer(words: string[], queued: string[][]): string | undefined {
     if (words[0] === "MULTI") return "+OK";
     if (words[1] === "MYSHARDID") return `+${this.setId}`;
-    if (words.at(-1) === "LENIENT") return "-ERR syntax error";
     if (words[1] === "OPEN") this.mark ??= "";
     if (words[1] === "OPEN") return `$${this.mark!.length}\r\n${this.mark}`;
     if (words[1] === "CLOSE") this.mark = undefined;

@@ -1,7 +1,6 @@
 /** A plain cluster whose log has receipts, and whose links break under a message with writes. */
 
 import type { MemoryAccount } from "../../../src/base/memory/memory-account.ts";
-import { RECEIPT_FORMAT } from "../../../src/base/record/formats.ts";
 import type { Forwarder } from "../../../src/routing/forward-unit.ts";
 import type { Server } from "../../../src/server/server.ts";
 import { SocketLinks } from "../../support/socket-links.ts";
@@ -53,7 +52,6 @@ export function startEpoch({ store, topology }: ClusterMember): void {
 export async function startWithReceipts(links: BrokenLinks): Promise<StaticCluster> {
   const cluster = await StaticCluster.start({ sets: [2], links, mode: "plain" });
   const { log } = partsOf(cluster.writer(0).store);
-  log.raiseFormat(RECEIPT_FORMAT);
   log.retain({ from: 0, bytesMax: Number.POSITIVE_INFINITY });
   startEpoch(cluster.writer(0));
   return cluster;

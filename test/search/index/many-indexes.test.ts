@@ -1,6 +1,5 @@
 /** A store with an index for each tenant. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, spyOn, test } from "bun:test";
-import { SEARCH_FORMAT } from "../../../src/base/record/formats.ts";
 import { parseDefinition } from "../../../src/commands/search/schema.ts";
 import {
   type CatalogEntry,
@@ -83,11 +82,8 @@ test("a write and the sweeps after it open only the index with its prefix", asyn
   expect(indexesOf(store).named("tenant17")!.root).toMatchObject({ count: 0, deadCount: 0 });
 });
 
-test("a change of a long catalog writes little, unless a node is too old for that", async () => {
-  const { log } = fixture.store;
-  log.refusalOfFormat = (format) => (format > SEARCH_FORMAT ? new Error("too old") : undefined);
-  expect(await merge(tenant(COUNT))).toBeGreaterThan(50_000);
-  log.refusalOfFormat = () => undefined;
+test("a change of a long catalog writes little", async () => {
+  expect(await merge(tenant(COUNT))).toBeLessThan(20_000);
   expect(await merge(tenant(COUNT + 1))).toBeLessThan(20_000);
 });
 

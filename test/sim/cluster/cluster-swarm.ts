@@ -99,6 +99,8 @@ export interface ClusterSwarm extends Swarm {
   readonly quorumTimeoutMs?: number;
   /** Whether every transaction and script runs in a held unit, with a pause before each of its commands. */
   readonly holdsUnits?: boolean;
+  /** Whether the logs begin with a format that has no receipts. */
+  readonly keepsFormat?: boolean;
   /** Whether users change all the time. `default` lacks one command, so all forwarded units carry it. */
   readonly hasUsers?: boolean;
   /** Between losses of the ensemble's data, on average; undefined: there are none (ensemble-losses.ts). */

@@ -94,7 +94,7 @@ export class DoubtAudit implements DoubtWatcher {
 
   #reasonOf(server: ClusterServer, told: string, { startMicros, setIds }: Start): DoubtReason {
     const before = this.#samples.findLast(({ micros }) => micros <= startMicros - FLOOR_AGE_MICROS);
-    if (before?.hasReceipts !== true && this.#swarm.hasOlderNode === true) return "no receipts";
+    if (before?.hasReceipts !== true && this.#swarm.keepsFormat === true) return "no receipts";
     const waitedMs = (server.life.nowMicros() - startMicros) / 1000;
     if (told === PARTLY_LOST) return "other";
     // A writer needs no log but that of the epochs.

@@ -8,6 +8,8 @@ export interface Schedule {
   /** By default odd seeds are plain. */
   readonly isSharded?: true;
   adjust?(swarm: ClusterSwarm): ClusterSwarm;
+  /** Called before the cluster starts. The result is disposed after the play. */
+  setUp?(): Disposable;
   play(stage: Stage): void;
 }
 

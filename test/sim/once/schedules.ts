@@ -2,9 +2,12 @@
  * The schedules in which a forwarded write could run twice, get lost, or get a wrong reply. Each one asserts that its situation has
  * arisen. The client's book checks replies and keys, and the stage's audit judges each unknown outcome.
  */
+import { spyOn } from "bun:test";
 import { slotOfName } from "../../../src/base/slots/slot.ts";
+import { Founding } from "../../../src/cluster/formation/founding.ts";
 import { SEGMENT_FULL } from "../../../src/store/units/interrupt.ts";
 import { FORMAT_MAX } from "../../../src/wal/frame.ts";
+import { LogRoom } from "../../../src/wal/log-room.ts";
 import type { Reply } from "../cluster/client-link.ts";
 import type { ClusterServer } from "../cluster/cluster-server.ts";
 import { type ClusterSwarm, pauseHeldUnits } from "../cluster/cluster-swarm.ts";
@@ -320,21 +323,24 @@ function slotMoves(stage: Stage, moment: Moment): void {
   scene.finish();
 }
 
-/** The unit leaves while a node is older, and has no receipt. Its absence from the log proves nothing. */
+/** Until it is disposed, no log rises by itself, as none of dkv 0.14.0 does in a cluster that is not finalized. */
+function keepFormats(): Disposable {
+  const stack = new DisposableStack();
+  // A log raises itself within an attempt. Its other attempts matter only on a full disk.
+  stack.use(spyOn(LogRoom.prototype, "attempt").mockReturnValue(true));
+  stack.use(spyOn(Founding.prototype, "look").mockReturnValue(undefined));
+  return stack;
+}
+
+/** The unit leaves while the log has an earlier format, and has no receipt. Its absence from the log proves nothing. */
 function formatRises(stage: Stage, isBeforeRun: boolean): void {
-  const older = () => stage.nodes.servers.get(stage.nodes.names[0]!)!;
-  if (older().member?.isServing) stage.handOver(older(), stage.replicasOf(older())[0]!);
-  stage.heal();
-  const scene = new Scene(stage, (writer) =>
-    stage.spare === older() ? stage.replicasOf(writer)[0]! : stage.spare,
-  );
+  const scene = new Scene(stage, () => stage.spare);
   const { writer } = scene;
   const release = isBeforeRun ? writer.parkCommands() : undefined;
   scene.send(["append", "incr"]);
   if (!isBeforeRun) scene.stopAt("committed");
   expectSituation(logOf(writer).format < FORMAT_MAX, "the log has an older format");
-  stage.kill(older());
-  stage.revive(older());
+  spyOn(LogRoom.prototype, "attempt").mockRestore();
   stage.until(() => writer.store.housekeeping.finalize(), "the format rises");
   stage.pass(100);
   scene.turnTo(writer);
@@ -370,8 +376,9 @@ function popIsInDoubt(stage: Stage, moment: Moment, leaves: boolean) {
 
 const MIXED: readonly EntryKind[] = ["get", "claim", "incr", "copy", "get", "copy", "claim"];
 const OLDER = {
+  setUp: keepFormats,
   isSharded: true,
-  adjust: (swarm: ClusterSwarm) => ({ ...swarm, hasOlderNode: true }),
+  adjust: (swarm: ClusterSwarm) => ({ ...swarm, keepsFormat: true }),
 } as const;
 
 export const SCHEDULES: Readonly<Record<string, Schedule>> = {
@@ -449,6 +456,7 @@ export function playSchedule(name: string, seed: number, show?: (line: string) =
   // A writer's own clients wait for a multiple of this time. It is the product's default.
   const timeout = name in OWN_SCHEDULES ? { quorumTimeoutMs: 5000 } : {};
   const adjust = (swarm: ClusterSwarm) => ({ ...(schedule.adjust?.(swarm) ?? swarm), ...timeout });
+  using _setUp = schedule.setUp?.();
   const stage = new Stage({ adjust, seed, mode, show });
   using _ = pauseHeldUnits(stage.swarm);
   schedule.play(stage);

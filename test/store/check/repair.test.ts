@@ -1,7 +1,6 @@
 /** Logs with the frame that dkv 0.2.0 wrote for a key beyond 65,535 bytes: the start, `check`, and `repair`. */
 import { describe, expect, test } from "bun:test";
 import { runRepair } from "../../../src/app/directory/repair-command.ts";
-import { RECEIPT_FORMAT } from "../../../src/base/record/formats.ts";
 import { RecordType } from "../../../src/base/record/record.ts";
 import { cutLog } from "../../../src/store/repair/cut-log.ts";
 import { listGivenUp } from "../../../src/store/repair/given-up.ts";
@@ -99,7 +98,6 @@ test("a cut lists no key for a receipt, and keeps those before it", async () => 
   const logReceipt = async (store: Store): Promise<void> => {
     const bytes = Buffer.from("+OK\r\n");
     const reply = { number: 1, bytes, start: 0, end: bytes.length };
-    partsOf(store).log.raiseFormat(RECEIPT_FORMAT);
     await inFrame(store, () =>
       store.receipts.append({ sender: 1, ...reply, earlier: bytes, earlierBytes: 0 }, false),
     );

@@ -5,7 +5,6 @@
  */
 
 import { describe, expect, test } from "bun:test";
-import { NAMES_FORMAT } from "../../../src/base/record/formats.ts";
 import { EpochTable } from "../../../src/cluster/replication/epoch-table.ts";
 import { decodeFooter, FOOTER_BYTES } from "../../../src/lsm/table/table-format.ts";
 import type { Checkpoint } from "../../../src/store/directory/checkpoint.ts";
@@ -42,7 +41,6 @@ async function worldWithTables(seed: number, hasWideUnits = true): Promise<World
   const world = new World(optionsOf(seed));
   world.hasWideUnits = hasWideUnits;
   await world.open();
-  if (seed % 2 === 1) partsOf(world.writer.session.store).log.raiseFormat(NAMES_FORMAT);
   for (let i = 0; i < STEPS; i++) await step(world);
   await world.converge();
   await world.writer.session.flush();

@@ -2,8 +2,15 @@ import { expect, test } from "bun:test";
 import { mkdtempSync, rmSync, unlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { DiskFileSystem } from "../../../src/base/disk/file-system.ts";
-import { CorruptionError } from "../../../src/base/errors.ts";
-import { LaterFormatError, openIdentity } from "../../../src/store/directory/identity.ts";
+import { CorruptionError, DiskFullError } from "../../../src/base/errors.ts";
+import {
+  KeptIdentity,
+  LaterFormatError,
+  openIdentity,
+  readIdentity,
+} from "../../../src/store/directory/identity.ts";
+import { CrashStates, seededRandom } from "../../support/crash-states.ts";
+import { TracedFileSystem } from "../../support/traced-file-system.ts";
 
 test("openIdentity keeps what it wrote, and refuses a directory with data that has lost it", () => {
   const directory = mkdtempSync(`${tmpdir()}/dkv-identity-`);
@@ -36,3 +43,30 @@ test("openIdentity tells a later format from damage", () => {
     rmSync(directory, { recursive: true });
   }
 });
+
+test.each([9, 11])(
+  "a full disk takes the raise of format %d, and a crash leaves one of both formats",
+  (format) => {
+    const identity = { format, directoryId: "a".repeat(32), hashSeed: [1, 2] as [number, number] };
+    const text = Buffer.from(`${JSON.stringify(identity)}\n`);
+    const fileSystem = new TracedFileSystem(new Map([["/data/IDENTITY", text]]), () => undefined);
+    fileSystem.beforeWrite = (path, growth) => {
+      if (growth > 0) throw new DiskFullError("cannot write: no space left", { path });
+    };
+    const kept = new KeptIdentity(fileSystem, "/data", identity);
+    kept.raiseFormat(12);
+    expect([kept.mend(), fileSystem.list("/data")]).toEqual([false, ["IDENTITY"]]);
+
+    const raised = { ...identity, format: 12 };
+    const disk = new CrashStates(fileSystem);
+    const readAll = () =>
+      [...disk.states(seededRandom(1))].map(({ image }) =>
+        readIdentity(new TracedFileSystem(image, () => undefined), "/data"),
+      );
+    for (const { change } of fileSystem.trace) {
+      for (const each of readAll()) expect([identity, raised]).toContainEqual(each);
+      disk.add(change);
+    }
+    expect(readAll()).toEqual([raised]);
+  },
+);

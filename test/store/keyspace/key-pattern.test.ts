@@ -1,7 +1,7 @@
 import { afterEach, expect, test } from "bun:test";
-import { NAMES_FORMAT } from "../../../src/base/record/formats.ts";
 import { matchesGlob } from "../../../src/base/text/glob.ts";
 import { seededRandom } from "../../lsm/table-support.ts";
+import { keepFormat } from "../../support/earlier-format.ts";
 import { numbered, TableStoreRig } from "../table-store-rig.ts";
 
 const VALUE = Buffer.alloc(1000);
@@ -27,9 +27,10 @@ test.each([
     const random = seededRandom(database);
     const names = STARTS.flatMap((start) => numbered(start, 30));
     const live = new Set<string>();
+    const endFirstFormat = keepFormat(rig.parts.log);
     for (let round = 0; round < 4; round++) {
       if (round > 0) await rig.flush();
-      if (round === 2) rig.parts.log.raiseFormat(NAMES_FORMAT);
+      if (round === 2) endFirstFormat();
       const written = names.filter(() => random(2) === 0);
       const deleted = names.filter(() => random(5) === 0);
       const make = () => (random(30) === 0 ? Buffer.alloc(50_000) : round === 0 ? ONE : VALUE);
@@ -49,7 +50,6 @@ test.each([
 
 test("a search for names reads no values, and a tag or a literal reads only its place", async () => {
   rig = await new TableStoreRig().open({ segmentBytes: 32 << 20 });
-  rig.parts.log.raiseFormat(NAMES_FORMAT);
   // One slot has many name blocks.
   await rig.write([...numbered("page:", 12_000), ...numbered("{all}:", 3000)], () => VALUE);
   await rig.write(numbered("{shop7}:flag:", 10), () => ONE);

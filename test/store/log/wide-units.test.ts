@@ -1,7 +1,6 @@
 /** Units that are longer than a segment, on a store by itself and on replicas. Crash states and the simulator have them too. */
 import { describe, expect, spyOn, test } from "bun:test";
 import { watchPassing } from "../../../src/base/memory/passing-buffer.ts";
-import { ANY_SIZE_FORMAT } from "../../../src/base/record/formats.ts";
 import { Refusal } from "../../../src/base/reply-errors.ts";
 import { SLOT_COUNT } from "../../../src/base/slots/slot.ts";
 import { InlineExecutor } from "../../../src/lsm/worker/storage-executor.ts";
@@ -89,16 +88,15 @@ describe("a unit of several segments", () => {
     await store.close();
   });
 
-  test("is one frame, raises the format, and leaves memory and log after its flush", async () => {
+  test("is one frame, and leaves memory and log after its flush", async () => {
     const store = await open();
     const { log, segments } = partsOf(store);
     await write(store, "a", 60);
     await settle();
-    expect(log.format).toBeLessThan(ANY_SIZE_FORMAT);
     const index = log.openIndex;
     await write(store, "b", 500);
     await settle();
-    expect([log.openIndex, log.format, wideCount(store)]).toEqual([index + 1, ANY_SIZE_FORMAT, 1]);
+    expect([log.openIndex, wideCount(store)]).toEqual([index + 1, 1]);
     store.housekeeping.maintain();
     await segments.flushing;
     await settle();
@@ -201,18 +199,6 @@ describe("a unit of several segments", () => {
     store.housekeeping.maintain();
     await partsOf(store).segments.flushing;
     expect([wideCount(store), await sizeOf(store)]).toEqual([0, 2900]);
-    await store.close();
-  });
-
-  test("is refused while a node is older, and a unit of one segment is not", async () => {
-    const store = await open();
-    const older = new Refusal("ERR a node is older");
-    store.log.refusalOfFormat = (format) => (format >= ANY_SIZE_FORMAT ? older : undefined);
-    await write(store, "a", 10);
-    await write(store, "b", 60);
-    await expect(write(store, "c", 70)).rejects.toBe(older);
-    expect([wideCount(store), await sizeOf(store)]).toEqual([0, 70]);
-    expect(partsOf(store).log.format).toBeLessThan(ANY_SIZE_FORMAT);
     await store.close();
   });
 

@@ -1,6 +1,5 @@
 /** The rules of edits (docs/internals/images.md#edits), one by one. */
 import { afterEach, beforeEach, expect, spyOn, test } from "bun:test";
-import { EDIT_FORMAT } from "../../../src/base/record/formats.ts";
 import { CHUNK_BYTES } from "../../../src/base/record/record.ts";
 import { Refusal } from "../../../src/base/reply-errors.ts";
 import { InlineExecutor } from "../../../src/lsm/worker/storage-executor.ts";
@@ -192,20 +191,16 @@ test("A key outlives the expiry of its base in a table, through a merge and a st
   expect([await read(), counts.basesInTables]).toEqual(["v".repeat(5000), 1]);
 });
 
-test("No edit is written while a node is older, nor for a slot that has to stay whole", async () => {
-  const { log } = partsOf(store);
+test("No edit is written for a slot that has to stay whole", async () => {
   const change = async () => {
     await inFrame(store, () => write(5000, "a"));
     await inFrame(store, () => expireIn(1e6));
-    return [counts.written, log.format];
+    return counts.written;
   };
-  log.refusalOfFormat = (format) => (format >= EDIT_FORMAT ? TAKEN_BACK : undefined);
-  expect(await change()).toEqual([0, 1]);
-  log.refusalOfFormat = () => undefined;
   store.slots.keepWhole([{ start: slotOfKey("key"), end: slotOfKey("key") }]);
-  expect(await change()).toEqual([0, 1]);
+  expect(await change()).toBe(0);
   store.slots.keepWhole([]);
-  expect(await change()).toEqual([2, EDIT_FORMAT]);
+  expect(await change()).toBe(2);
 });
 
 test("A key that is too long for a patch is written whole", async () => {

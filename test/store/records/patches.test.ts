@@ -1,7 +1,6 @@
 /** The rules of images and patches (docs/internals/images.md), one by one. */
 
 import { afterEach, beforeEach, expect, spyOn, test } from "bun:test";
-import { PATCH_FORMAT } from "../../../src/base/record/formats.ts";
 import { Refusal } from "../../../src/base/reply-errors.ts";
 import { factsOf } from "../../../src/commands/dump/value-codecs.ts";
 import { IMAGE_PLACES } from "../../../src/lsm/memtable/region.ts";
@@ -387,19 +386,14 @@ test("The place of dropped images is used again only when no bucket points to it
   expect(firstReuse).toBeGreaterThan(IMAGE_PLACES / 32);
 });
 
-test("No patch is written while a node is older, nor for a slot that has to stay whole", async () => {
-  const { log } = partsOf(store);
-  log.refusalOfFormat = (format) => (format >= PATCH_FORMAT ? TAKEN_BACK : undefined);
+test("No patch is written for a slot that has to stay whole", async () => {
   await add("key", 0, 3);
-  await add("key", 3);
-  expect([counts.written, log.format]).toEqual([0, PATCH_FORMAT - 1]);
-  log.refusalOfFormat = () => undefined;
   store.slots.keepWhole([{ start: slotOfKey("key"), end: slotOfKey("key") }]);
   await add("key", 4);
   expect(counts.written).toBe(0);
   store.slots.keepWhole([]);
   await add("key", 6);
-  expect([counts.written, log.format]).toEqual([1, PATCH_FORMAT]);
+  expect(counts.written).toBe(1);
 });
 
 test("A patch tells the watcher of its key", async () => {

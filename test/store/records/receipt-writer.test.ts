@@ -1,4 +1,5 @@
 /** Receipts in a store's log, and the search for them. */
+
 import { expect, test } from "bun:test";
 import { SystemClock } from "../../../src/base/clock.ts";
 import { RECEIPT_FORMAT } from "../../../src/base/record/formats.ts";
@@ -12,6 +13,7 @@ import { filterFrames } from "../../../src/store/slots/slot-records.ts";
 import type { Store } from "../../../src/store/store.ts";
 import type { FrameBytes } from "../../../src/wal/log-reader.ts";
 import { SimRandom } from "../../sim/random.ts";
+import { keepFormat } from "../../support/earlier-format.ts";
 import { partsOf } from "../../support/store-parts.ts";
 import { CollectionsFixture } from "../types/collections/collections-fixture.ts";
 
@@ -44,7 +46,7 @@ class Rig {
   /** The first frame is empty, as that of an epoch is. */
   static async open(format = RECEIPT_FORMAT): Promise<Rig> {
     const rig = new Rig(await CollectionsFixture.open());
-    rig.fixture.raiseFormat(format);
+    partsOf(rig.store).log.raiseFormat(format);
     rig.store.pipeline.tellTime();
     return rig;
   }
@@ -196,8 +198,10 @@ test("absence is not claimed across writes from before the format", async () => 
   const rig = await Rig.open(RECEIPT_FORMAT - 1);
   expect(rig.search.floor!.index).toBe(0);
   expect(await rig.ask([1])).toEqual(["unknown"]);
+  const release = keepFormat(partsOf(rig.store).log);
   await rig.store.logPadding(new Uint8Array(8));
-  rig.fixture.raiseFormat(RECEIPT_FORMAT);
+  release();
+  await rig.store.logPadding(new Uint8Array(8));
   expect(await rig.ask([1])).toEqual(["unknown"]);
   expect(await rig.ask([1], { floor: rig.search.floor!.index })).toEqual(["absent"]);
 });

@@ -240,7 +240,7 @@ test("a value is staged no further once its slot is frozen, and none of it shows
   await target.close();
 });
 
-test("long members that come and go during a move arrive in order, and raise the format of the destination", async () => {
+test("long members that come and go during a move arrive in order", async () => {
   const source = await StoreFixture.open();
   const target = await StoreFixture.open();
   const slot = 7;
@@ -269,7 +269,6 @@ test("long members that come and go during a move arrive in order, and raise the
   while (await mover.step(source.store.log.clockMs));
   await target.store.slots.end(MOVE, false);
   await target.kill();
-  expect(partsOf(target.store).log.format).toBe(3);
   await target.run((store) => {
     const set = open(store);
     expect(set.count).toBe(30);

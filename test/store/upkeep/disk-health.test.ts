@@ -3,7 +3,6 @@ import { expect, spyOn, test } from "bun:test";
 import { formatUnreadable } from "../../../src/app/directory/repair-report.ts";
 import { readSmallFile } from "../../../src/base/disk/whole-files.ts";
 import { CorruptionError, DiskError } from "../../../src/base/errors.ts";
-import { NAMES_FORMAT } from "../../../src/base/record/formats.ts";
 import { slotOfName } from "../../../src/base/slots/slot.ts";
 import { decodeFooter, FOOTER_BYTES } from "../../../src/lsm/table/table-format.ts";
 import { tablePath } from "../../../src/lsm/table/table-writer.ts";
@@ -336,7 +335,6 @@ test("the scrub repairs nothing in a sound store with edits in its manifest", as
 
 test("repair names the keys and the slots of a damaged block", async () => {
   const rig = await new Rig().open({ compression: () => "none" });
-  rig.parts.log.raiseFormat(NAMES_FORMAT);
   await rig.write(KEYS, () => Buffer.alloc(900));
   await rig.flush();
   await rig.open();

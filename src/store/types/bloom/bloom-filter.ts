@@ -9,7 +9,6 @@
  */
 import { copyBytes, uint48At, wordAt } from "../../../base/bytes/bytes.ts";
 import { BloomShape, emptyLayer, SHAPE_BYTES_MAX } from "../../../base/record/bloom-shape.ts";
-import { MODULES_FORMAT } from "../../../base/record/formats.ts";
 import { RecordType, VERSION_BYTES } from "../../../base/record/record.ts";
 import type { RecordView } from "../../../lsm/keys/order-key.ts";
 import { refuseMoreParts } from "../../records/long-keys.ts";
@@ -130,7 +129,6 @@ export class BloomFilter {
   /** Makes the missing key a filter without a set bit. REQUIRES: the shape is sound. */
   create(shape: BloomShape): void {
     this.#refuseLongKey(shape);
-    this.#records.raiseFormat(MODULES_FORMAT);
     this.exists = true;
     this.#expiry = 0;
     this.#replace(shape, NO_BITS);

@@ -1,5 +1,5 @@
 /**
- * The records of a Bloom filter, in MODULES_FORMAT. Its bits are the bytes of all layers, oldest first, without gaps. Bit n of a
+ * The records of a Bloom filter, since format 5. Its bits are the bytes of all layers, oldest first, without gaps. Bit n of a
  * layer has the value 2^(n mod 8) in its byte n / 8. item-bits.ts says which bits an item has.
  *
  * A filter that fits PACKED_BYTES_MAX is one PACKED record:

@@ -1,5 +1,4 @@
 /** Builds a Bloom filter or a sketch of any size beside the target of a job: first its bits in their order, then its shape. */
-import { MODULES_FORMAT } from "../../../base/record/formats.ts";
 import { RecordType } from "../../../base/record/record.ts";
 import type { Job, Steps } from "../../jobs/job.ts";
 import { StagedParts } from "../../jobs/staged-parts.ts";
@@ -17,7 +16,6 @@ import {
 
 export class FilterBuilder {
   readonly #job: Job;
-  readonly #format: number;
   readonly #staged: StagedParts;
   /** Bits that are in no part yet, followed by zeros. A packed filter never fills it. */
   readonly #block = Buffer.alloc(PACKED_BYTES_MAX);
@@ -25,8 +23,7 @@ export class FilterBuilder {
   #nextNumber = 0;
   #storedCount = 0;
 
-  constructor(job: Job, format = MODULES_FORMAT) {
-    this.#format = format;
+  constructor(job: Job) {
     this.#job = job;
     this.#staged = new StagedParts(job);
   }
@@ -38,7 +35,7 @@ export class FilterBuilder {
       this.#filled += copied;
       if (this.#filled === this.#block.length) this.#stageBlock();
     }
-    if (this.#staged.isFull) yield* this.#flush();
+    if (this.#staged.isFull) yield* this.#staged.flush();
     else yield;
   }
 
@@ -52,25 +49,19 @@ export class FilterBuilder {
     this.#filled = 0;
   }
 
-  *#flush(): Steps {
-    yield () => this.#job.parts.records.raiseFormat(this.#format);
-    yield* this.#staged.flush();
-  }
-
   /** Returns the function that writes the key's record. REQUIRES: the shape is sound, and all its bits were added. */
   *finish(shape: StoredShape): Steps<(expiry: number) => void> {
     const job = this.#job;
     if (fitsOneRecord(shape)) {
       const value = packedFilter(shape, this.#block);
       return (expiry) => {
-        job.parts.records.raiseFormat(this.#format);
         job.selectTarget();
         job.parts.records.append(RecordType.PACKED, 0, value, 0, value.length, expiry);
       };
     }
     refuseMoreParts(job.target!.length, 0, partsFor(shape.bitBytes));
     this.#stageBlock();
-    yield* this.#flush();
+    yield* this.#staged.flush();
     const root = filterRoot(shape, { count: this.#storedCount, version: 0, origin: 0 });
     return (expiry) => this.#staged.publish(root, expiry);
   }

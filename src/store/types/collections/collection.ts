@@ -14,7 +14,6 @@
 import { bufferOf } from "../../../base/bytes/bytes.ts";
 import { freeBuffer } from "../../../base/memory/slab-pool.ts";
 import { countWork } from "../../../base/progress.ts";
-import { ANY_SIZE_FORMAT } from "../../../base/record/formats.ts";
 import { orderHash } from "../../../base/record/order-hash.ts";
 import { RecordType } from "../../../base/record/record.ts";
 import { CommandError } from "../../../base/reply-errors.ts";
@@ -156,10 +155,6 @@ class StoredParts implements PartRecords {
 
   optionalCount(wanted: number): number {
     return optionalParts(wanted, this.#key.length, this.#records.unitBytesMax);
-  }
-
-  useAnySize(isNeeded: boolean): boolean {
-    return this.#records.useFormat(ANY_SIZE_FORMAT, isNeeded);
   }
 
   get stamp(): number {

@@ -3,15 +3,14 @@
  * 2^k, or h mod 2^(k−1) if that is not below N, where 2^(k−1) < N ≤ 2^k. Page N is split off its counterpart when the pages have
  * grown, and the last one is joined to its counterpart again when they have shrunk. So any name is one page away.
  *
- * Changes in the order of a scan pile names up in neighbouring pages. From format 3 on, a long page continues in others:
+ * Changes in the order of a scan pile names up in neighbouring pages. So a long page continues in others:
  *
  *     page N ─link─► ORDERED_BASE + a ─link─► ORDERED_BASE + b        a chain; a and b are numbers of the ordered pages' allocator
  *
  * New names go into page N, which may be empty. When that is long, its elements move to a new page, the second of the chain. The other
  * pages are never empty. A split deals the chain out, a join links two chains, and a scan takes a chain as one page.
  *
- * A log of format 2 is raised only when a page is full. Until then a page grows, and the last page is joined only if the result is
- * short, so that the table may stay sparse. A removal never needs room, nor a later format.
+ * Format 2 had no chains, so its pages may be full, and its tables sparse. A removal never needs room.
  *
  * Hot: select, put and remove allocate nothing unless a name is long.
  */
@@ -25,7 +24,6 @@ import { ORDERED_BASE, type OrderedState, releasePage, takePage } from "./ordere
 import {
   fieldExpiryAt,
   NO_BYTES,
-  PAGE_BYTES_MAX,
   Page,
   type PageContent,
   type PagePlace,
@@ -43,8 +41,6 @@ const LONG_PAGE_BYTES = 1024;
 export const NAME_BYTES_MAX = 512;
 /** A longer page continues in another, and a join makes no longer one. Tuning, not format. */
 export const CONTINUED_BYTES = 8192;
-/** A page needs so much for the columns of one more element, at most. */
-const COLUMNS_BYTES = 12;
 /** A removal joins so many pages, since one long element may have stood for two. */
 const REMOVAL_JOINS = 2;
 /** A command, or a step in the background, joins no more pages once it has changed so many parts. */
@@ -84,13 +80,6 @@ const ownMaskOf = (number: number, pageCount: number): number => {
   const mask = maskOf(pageCount);
   return (number | ((mask + 1) >> 1)) >= pageCount ? mask >> 1 : mask;
 };
-
-/** Returns true if the page should not get a body of `size` bytes. `useAnySize` is that of PartRecords. */
-export const isToBeContinued = (
-  page: Page,
-  size: number,
-  records: Pick<Parts, "useAnySize">,
-): boolean => records.useAnySize(page.length + size + COLUMNS_BYTES > PAGE_BYTES_MAX);
 
 export class HashedPages {
   readonly #parts: Parts;
@@ -242,14 +231,13 @@ export class HashedPages {
   #makeRoom(page: Page, size: number): Page {
     const { index } = this;
     if (index >= 0 && size <= page.bodyEndAt(index) - page.bodyAt(index)) return page;
-    if (!isToBeContinued(page, size, this.#parts)) return page;
     if (index >= 0) this.#removeFrom(page);
     if (this.number >= ORDERED_BASE) this.number = this.#head;
     this.index = -1;
     return this.#headWithRoom(this.number);
   }
 
-  /** Returns the first page of a chain, to be changed. It is not long. REQUIRES: the log has format 3. */
+  /** Returns the first page of a chain, to be changed. It is not long. */
   #headWithRoom(number: number): Page {
     const page = this.#parts.change(number);
     if (page.length <= this.#continuedBytes) return page;
@@ -347,7 +335,6 @@ export class HashedPages {
     if (!areSparse(pageCount, bytes, this.count)) return false;
     const last = pageCount - 1;
     const target = hashedPageOf(last, last);
-    if (!this.#parts.useAnySize(false)) return this.#areShort(last, target);
     // Only a page that has become full in format 2 has no room for a link.
     return this.#parts.read(target).canLink && this.#parts.read(this.#partBefore(last, 0)).canLink;
   }

@@ -28,8 +28,6 @@ export interface PartRecords {
   readonly stamp: number;
   /** Returns how many of `wanted` short records a unit may write for work that can also be done later. */
   optionalCount(wanted: number): number;
-  /** Returns true if pages may have the forms of format 3. Raises the log to it if they are needed, and all nodes read them. */
-  useAnySize(isNeeded: boolean): boolean;
   /** Value of the record `number` of this version; undefined: there is none. Valid until the next call. */
   read(version: number, number: number): PartValue | undefined;
   write(version: number, number: number, bytes: Uint8Array, start: number, end: number): void;
@@ -243,11 +241,6 @@ export class Parts {
   /** True if a command that can no longer fail should save before it changes more. */
   get hasManyChanges(): boolean {
     return this.#changedCount >= MANY_CHANGED;
-  }
-
-  /** As that of PartRecords. */
-  useAnySize(isNeeded: boolean): boolean {
-    return this.#records.useAnySize(isNeeded);
   }
 
   /** The page `number`, until the next call. Other keys may be looked up meanwhile. */

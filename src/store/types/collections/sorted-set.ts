@@ -3,13 +3,13 @@
  * has hashed pages from member to score, and ordered ones of keys that compare as its order does: the score as 8 bytes, then the
  * member.
  *
- * The hashed page owns the string of a long member. From format 3 on, the leaf shares it: it has the same reference, the score, and
- * the first HELD_BYTES of the member. Both forms mix in one set. So the hashed page is written first, and a removal compares no keys.
+ * The hashed page owns the string of a long member. The leaf shares it: it has the same reference, the score, and the first HELD_BYTES
+ * of the member. Leaves of format 2 have whole members, and both forms mix in one set. So the hashed page is written first, and a
+ * removal compares no keys.
  *
  * Hot: allocates nothing unless a member is long.
  */
 import { compareBytes, copyFewBytes } from "../../../base/bytes/bytes.ts";
-import { CommandError } from "../../../base/reply-errors.ts";
 import type { CollectionParts } from "./collection.ts";
 import { NAME_BYTES_MAX } from "./hashed-pages.ts";
 import { referredPiece } from "./long-strings.ts";
@@ -31,14 +31,10 @@ import {
 } from "./page.ts";
 import type { Root } from "./root.ts";
 
-/** The longest member that a leaf holds whole: a page has to hold three. A longer one needs format 3. */
+/** The longest member that a leaf holds whole: a page has to hold three. */
 export const WHOLE_BYTES_MAX = 8192;
 /** A leaf holds so much of a member whose string it shares. Tuning, not format. */
 export const HELD_BYTES = 128;
-/** Refuses a longer member while a node of the cluster reads no format 3. */
-export const LONG_MEMBER = new CommandError(
-  `ERR a member of a sorted set has at most ${WHOLE_BYTES_MAX} bytes: store it in a hash, and its field here`,
-);
 const SIGN = 1 << 31;
 
 /** The key that is being looked for, or a start of it that is longer than any key in a page. */
@@ -197,7 +193,6 @@ export class SortedSet extends NamedCollection {
   put(given: number): void {
     const score = given === 0 ? 0 : given;
     const nameBytes = this.nameEnd - this.nameStart;
-    if (nameBytes > WHOLE_BYTES_MAX && !this.pages.useAnySize(true)) throw LONG_MEMBER;
     const isNew = this.index < 0;
     if (isNew) this.makeRoom(stringBytes(nameBytes) + SCORE_BYTES);
     if (this.root === undefined) this.#putSmall(score);
@@ -229,7 +224,7 @@ export class SortedSet extends NamedCollection {
     hashed.settle();
     const length = this.#writeKey(score);
     const reference = length > SCORE_BYTES + NAME_BYTES_MAX ? hashed.reference : undefined;
-    if (reference === undefined || !this.pages.useAnySize(false)) this.#ordered.add(key, 0, length);
+    if (reference === undefined) this.#ordered.add(key, 0, length);
     else this.#ordered.addCut(key, length, SCORE_BYTES + HELD_BYTES, reference);
     this.root!.count = hashed.count;
   }

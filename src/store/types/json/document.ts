@@ -8,7 +8,6 @@
 
 import { copyBytes } from "../../../base/bytes/bytes.ts";
 import { JsonText, TEXT_BYTES_MAX } from "../../../base/json/json-text.ts";
-import { MODULES_FORMAT } from "../../../base/record/formats.ts";
 import { RecordType } from "../../../base/record/record.ts";
 import { CommandError, Refusal } from "../../../base/reply-errors.ts";
 import { atOnce, type Steps } from "../../jobs/job.ts";
@@ -174,7 +173,6 @@ export class JsonDocument {
 
   /** Creates the document, or replaces all of it. A new version hides the old pages. Long text needs build() next. */
   replace(text: JsonText): void {
-    this.#records.raiseFormat(MODULES_FORMAT);
     this.#beginRoot();
     this.#position = 0;
     this.value = text;

@@ -2,7 +2,6 @@
 
 import { DEPTH_MAX, JsonKind, JsonText, TEXT_BYTES_MAX } from "../../../base/json/json-text.ts";
 import { type TextPart, textParts } from "../../../base/json/text-parts.ts";
-import { MODULES_FORMAT } from "../../../base/record/formats.ts";
 import type { Job, Outlet, Steps } from "../../jobs/job.ts";
 import { StagedParts } from "../../jobs/staged-parts.ts";
 import { optionalParts } from "../../records/long-keys.ts";
@@ -73,7 +72,6 @@ function* beginPages(
 ): Steps<{ staged: StagedParts; byteCount: number; itemCount: number }> {
   const { records } = job.parts;
   const staged = new StagedParts(job);
-  yield () => records.raiseFormat(MODULES_FORMAT);
   yield* staged.flush();
   const byteCount = Math.min(BUILT_BYTES, records.unitBytesMax / 8);
   // Each member may change a page of the names.

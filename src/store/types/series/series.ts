@@ -8,11 +8,9 @@
  * Hot: add() and save() allocate only for a bucket that closes.
  */
 
-import { NAN_FORMAT, SERIES_FORMAT } from "../../../base/record/formats.ts";
 import { RecordType } from "../../../base/record/record.ts";
 import {
   Aggregation,
-  countsNan,
   DuplicatePolicy,
   SAMPLE_TIME_MAX,
   type SeriesShape,
@@ -158,9 +156,8 @@ export class Series {
     return single.count === 0 ? undefined : { time: single.times[0]!, value: single.values[0]! };
   }
 
-  /** Throws a Refusal while a node of the cluster would not read a series. REQUIRES: the shape has no excess. */
+  /** REQUIRES: the shape has no excess. */
   reshape(shape: SeriesShape): void {
-    this.#records.raiseFormat(shape.rules.some(countsNan) ? NAN_FORMAT : SERIES_FORMAT);
     this.retention.change(() => {
       this.root.shape = shape;
     });
@@ -176,7 +173,6 @@ export class Series {
   add(time: number, value: number, policy: DuplicatePolicy): AddOutcome {
     const { root, samples } = this;
     if (policy === DuplicatePolicy.last && this.#isIgnored(time, value)) return "ignored";
-    if (Number.isNaN(value)) this.#records.raiseFormat(NAN_FORMAT);
     if (time > root.lastTime) {
       for (let rule = 0; rule < root.ruleCount; rule++) this.#addToRule(rule, time, value);
       samples.put(time, value);

@@ -9,8 +9,9 @@ import {
   totalOf,
 } from "../../../base/record/sketch-shape.ts";
 import { inUnit, type Job, type Steps } from "../../jobs/job.ts";
+import { FilterBuilder } from "../bloom/filter-builder.ts";
 import type { Sketch, SketchKeys } from "./sketch.ts";
-import { sketchBuilder, storedShape } from "./sketch-record.ts";
+import { storedShape } from "./sketch-record.ts";
 
 const MERGED_BYTES = 32 * 1024;
 
@@ -81,7 +82,7 @@ export function* mergeCounters(
   sources: readonly WeightedSketch[],
   shape: SketchShape<CountMinField>,
 ): Steps<((expiry: number) => void) | undefined> {
-  const builder = sketchBuilder(job);
+  const builder = new FilterBuilder(job);
   const end = COUNT_MIN.bodyBytes(shape);
   for (const isBuilding of end <= MERGED_BYTES ? [true] : [false, true])
     for (let offset = 0; offset < end; offset += MERGED_BYTES) {

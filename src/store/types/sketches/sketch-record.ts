@@ -1,5 +1,5 @@
 /**
- * The records of a sketch, in REDIS8_FORMAT. They are those of a Bloom filter (bloom/bloom-record.ts) with another PageContent.
+ * The records of a sketch, since format 12. They are those of a Bloom filter (bloom/bloom-record.ts) with another PageContent.
  * Shape and body (base/record/sketch-shape.ts) take the places of its shape and bits.
  *
  * No part is ever removed. So a body that has shrunk keeps its room, which is all zeros after its end.
@@ -12,7 +12,6 @@ import {
   type SketchType,
   TOP_K_TYPE,
 } from "../../../base/record/data-types.ts";
-import { REDIS8_FORMAT } from "../../../base/record/formats.ts";
 import { RecordType } from "../../../base/record/record.ts";
 import {
   isSoundShape,
@@ -23,7 +22,6 @@ import {
   shapeBytesOf,
   writeShape,
 } from "../../../base/record/sketch-shape.ts";
-import type { Job } from "../../jobs/job.ts";
 import {
   filterRoot,
   PACKED_BYTES_MAX,
@@ -31,7 +29,6 @@ import {
   ROOT_SHAPE_OFFSET,
   type StoredShape,
 } from "../bloom/bloom-record.ts";
-import { FilterBuilder } from "../bloom/filter-builder.ts";
 import { PageContent } from "../collections/page.ts";
 import { decodeRoot } from "../collections/root.ts";
 
@@ -60,8 +57,6 @@ export function storedShape(
     bitBytes: roomBytes,
   };
 }
-
-export const sketchBuilder = (job: Job): FilterBuilder => new FilterBuilder(job, REDIS8_FORMAT);
 
 /** Returns true if `value` is well formed for a sketch's record of that type. */
 export function isSoundSketch(kind: SketchKind, type: number, value: Buffer): boolean {

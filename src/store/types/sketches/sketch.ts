@@ -6,7 +6,6 @@
  * Its key has to be selected for each call. Only save() and pause() write.
  */
 import { copyBytes, uint48At } from "../../../base/bytes/bytes.ts";
-import { REDIS8_FORMAT } from "../../../base/record/formats.ts";
 import { RecordType, VERSION_BYTES } from "../../../base/record/record.ts";
 import {
   isSoundShape,
@@ -93,7 +92,6 @@ export class SketchKeys {
 
   /** Returns a sketch whose body is all zeros. Its save() replaces the selected key. REQUIRES: the shape is sound. */
   create<Field extends string>(kind: SketchKind<Field>, shape: SketchShape<Field>): Sketch<Field> {
-    this.#store.records.raiseFormat(REDIS8_FORMAT);
     const bytes = packedFilter(storedShape(kind, shape, 0), NO_BYTES);
     const sketch = new Sketch(this.#store, kind, {
       type: RecordType.PACKED,

@@ -17,7 +17,6 @@
  */
 import { assert } from "../../../base/assert.ts";
 import { copyFewBytes } from "../../../base/bytes/bytes.ts";
-import { RELEASED_FORMAT } from "../../../base/record/formats.ts";
 import { ItemTree } from "../trees/item-tree.ts";
 import type { TreePages } from "../trees/tree-pages.ts";
 import { NameKey, StreamId } from "./keys.ts";
@@ -217,7 +216,6 @@ export class PendingEntry {
 
 export class ConsumerGroup extends NamedItems {
   readonly #root: StreamRoot;
-  readonly #pages: TreePages;
   readonly consumer: StreamConsumer;
   /** The consumer that loses a pending entry. */
   readonly #owner: StreamConsumer;
@@ -232,7 +230,6 @@ export class ConsumerGroup extends NamedItems {
   constructor(root: StreamRoot, pages: TreePages) {
     super(pages);
     this.#root = root;
-    this.#pages = pages;
     this.consumer = new StreamConsumer(pages);
     this.#owner = new StreamConsumer(pages);
     this.pending = new PendingEntry(pages);
@@ -302,14 +299,10 @@ export class ConsumerGroup extends NamedItems {
     pending.write(consumer.name, deliveredMs, deliveries);
   }
 
-  /**
-   * Makes an entry pending without a consumer. Takes it from the one that has it. Throws a Refusal, before any change, while a
-   * node of the cluster would not read that.
-   */
+  /** Makes an entry pending without a consumer. Takes it from the one that has it. */
   release(id: StreamId, deliveries: number): void {
     const { pending } = this;
     const { tree } = pending;
-    this.#pages.raiseFormat(RELEASED_FORMAT);
     if (pending.find(id)) {
       this.acknowledge();
       tree.find(id);

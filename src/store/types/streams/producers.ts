@@ -12,7 +12,6 @@
  * A producer has its length before it (u16 BE). A name expires by the time in its entry ID, so all nodes agree on it. Expired names
  * are hidden at once, and each new name removes some. Counts are differences of ranks.
  */
-import { REDIS8_FORMAT } from "../../../base/record/formats.ts";
 import { isAfter, type NamedEntry, type ProducerState } from "../../../base/stream-producers.ts";
 import { ItemTree } from "../trees/item-tree.ts";
 import { TreeKey } from "../trees/tree-key.ts";
@@ -33,11 +32,9 @@ export interface Ranks {
 
 export class StreamProducers {
   readonly tree: ItemTree;
-  readonly #pages: TreePages;
   readonly #key = new TreeKey(Buffer.alloc(4096));
 
   constructor(pages: TreePages) {
-    this.#pages = pages;
     this.tree = new ItemTree(pages, true);
   }
 
@@ -47,11 +44,6 @@ export class StreamProducers {
     const { page, index } = this.tree;
     const at = (field: number) => page.view.getFloat64(page.valueAt(index) + 8 * field, true);
     return { seconds: at(0), namesMax: at(1), added: at(2), duplicates: at(3) };
-  }
-
-  /** Comes before any change. Throws a Refusal if a node of the cluster is too old for producers. */
-  raiseFormat(): void {
-    this.#pages.raiseFormat(REDIS8_FORMAT);
   }
 
   putState({ seconds, namesMax, added, duplicates }: ProducerState): void {

@@ -90,11 +90,6 @@ export class TreePages {
     while (this.#dropped.length > 0) this.#dropped.pop();
   }
 
-  /** Announces items of `format`. Throws a Refusal while a node of the cluster would not read them. */
-  raiseFormat(format: number): void {
-    this.#records.raiseFormat(format);
-  }
-
   read(number: number): ItemPage {
     return this.#slotOf(number, false).page;
   }

@@ -1,5 +1,5 @@
 /**
- * The records of a vector set, in REDIS8_FORMAT. Its own is a PAGED record that begins like collections/root.ts, so merges, copies
+ * The records of a vector set, since format 12. Its own is a PAGED record that begins like collections/root.ts, so merges, copies
  * and moves need not know the type. All numbers are little-endian.
  *
  *   offset  size

@@ -4,7 +4,6 @@
  *
  *     select(key) ─► open() ─► create(), append(), replace(), remove() ─► save()
  */
-import { REDIS8_FORMAT } from "../../../base/record/formats.ts";
 import { RecordType } from "../../../base/record/record.ts";
 import {
   decodeElement,
@@ -79,7 +78,6 @@ export class VectorSet {
   /** Begins a set, which needs an element before save(). `matrix` is undefined for the standard one. */
   create(shape: VectorSetShape, matrix?: Buffer, stagedVersion?: number): void {
     const { root, parts } = this;
-    this.#records.raiseFormat(REDIS8_FORMAT);
     root.clear(stagedVersion ?? this.#records.nextSequence, shape);
     this.#begin(true, 0);
     if (matrix === undefined) return;

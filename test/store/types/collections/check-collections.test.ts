@@ -80,7 +80,6 @@ test.each([
   await fixture.run("s", (collections) => {
     const set = collections.set();
     set.add(Buffer.alloc(5000), 0, 5000);
-    fixture.raiseFormat(3);
     // Names that a scan meets first share page 0.
     for (let i = 0; set.count < 22; i++) {
       const name = Buffer.from(`${i}`.padEnd(500));

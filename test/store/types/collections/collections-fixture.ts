@@ -1,9 +1,10 @@
 /** A store in memory for tests of collections, with a clock that the test moves. */
+
 import { MemoryAccount } from "../../../../src/base/memory/memory-account.ts";
-import { Refusal } from "../../../../src/base/reply-errors.ts";
 import { checkDirectory } from "../../../../src/store/check/check-directory.ts";
 import type { Store } from "../../../../src/store/store.ts";
 import type { Collections } from "../../../../src/store/types/collections/collections.ts";
+import { OrderedPages } from "../../../../src/store/types/collections/ordered-pages.ts";
 import { MemoryFileSystem } from "../../../support/memory-file-system.ts";
 import { SimulatedClock } from "../../../support/simulated-clock.ts";
 import { openStore, partsOf } from "../../../support/store-parts.ts";
@@ -11,6 +12,15 @@ import { memoryStoreOptions } from "../../memory-store.ts";
 
 const MIB = 1024 * 1024;
 const QUIET_TURNS = 50;
+
+/** Until the result is called, leaves get their members whole, as in format 2. */
+export function writeWholeMembers(): () => void {
+  const { addCut } = OrderedPages.prototype;
+  OrderedPages.prototype.addCut = function (key, length) {
+    return this.add(key, 0, length);
+  };
+  return () => void Object.assign(OrderedPages.prototype, { addCut });
+}
 
 export class CollectionsFixture {
   readonly #clock = new SimulatedClock(1_700_000_000_000, true);
@@ -33,20 +43,6 @@ export class CollectionsFixture {
 
   get nowMs(): number {
     return this.#clock.wallMs();
-  }
-
-  get format(): number {
-    return partsOf(this.store).log.format;
-  }
-
-  raiseFormat(format: number): void {
-    partsOf(this.store).log.raiseFormat(format);
-  }
-
-  /** Acts as a cluster whose oldest node reads `format`, until reopen(). */
-  allowFormat(format: number): void {
-    partsOf(this.store).log.refusalOfFormat = (wanted) =>
-      wanted > format ? new Refusal("ERR a node is older") : undefined;
   }
 
   /** Runs a unit with `key` selected. */

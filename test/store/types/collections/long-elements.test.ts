@@ -1,11 +1,8 @@
 /** Long names and elements must not overflow a page, whichever of them meet there. */
 import { expect, test } from "bun:test";
 import { Random } from "../../../../bench/load/random.ts";
-import {
-  LONG_MEMBER,
-  WHOLE_BYTES_MAX,
-} from "../../../../src/store/types/collections/sorted-set.ts";
-import { CollectionsFixture } from "./collections-fixture.ts";
+import { WHOLE_BYTES_MAX } from "../../../../src/store/types/collections/sorted-set.ts";
+import { CollectionsFixture, writeWholeMembers } from "./collections-fixture.ts";
 
 test("a set takes members of any length, and finds and removes them", async () => {
   const fixture = await CollectionsFixture.open();
@@ -23,7 +20,7 @@ test("a set takes members of any length, and finds and removes them", async () =
   expect(await fixture.closeAndCheck()).toEqual([]);
 });
 
-test("a sorted set of format 2 takes its longest members with a common start, and longer ones in format 3", async () => {
+test("a sorted set with the longest members of format 2, which have a common start, takes longer ones", async () => {
   const fixture = await CollectionsFixture.open();
   const random = new Random(1);
   const add = (member: string) =>
@@ -33,16 +30,17 @@ test("a sorted set of format 2 takes its longest members with a common start, an
       else set.put(0);
       set.save();
     });
-  fixture.allowFormat(2);
+  const endFormat2 = writeWholeMembers();
   for (let i = 0; i < 600; i++) await add(`${i}`);
   for (let i = 0; i < 300; i++) await add(`${random.below(200)}`.padStart(WHOLE_BYTES_MAX, "3"));
-  expect(fixture.format).toBe(2);
+  endFormat2();
   const longer = "3".repeat(WHOLE_BYTES_MAX + 1);
-  expect(await add(longer).catch((error) => error)).toBe(LONG_MEMBER);
-  fixture.allowFormat(3);
   await add(longer);
   await fixture.reopen();
-  expect(fixture.format).toBe(3);
+  const bytes = Buffer.from(longer);
+  expect(await fixture.run("z", (all) => all.sortedSet().select(bytes, 0, bytes.length))).toBe(
+    true,
+  );
   expect(await fixture.closeAndCheck()).toEqual([]);
 });
 

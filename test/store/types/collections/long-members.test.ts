@@ -7,9 +7,9 @@ import type { Job } from "../../../../src/store/jobs/job.ts";
 import { LONG_ELEMENTS } from "../../../../src/store/jobs/jobs.ts";
 import { LongStrings } from "../../../../src/store/types/collections/long-strings.ts";
 import { isCutAt, PageContent } from "../../../../src/store/types/collections/page.ts";
-import { LONG_MEMBER, type SortedSet } from "../../../../src/store/types/collections/sorted-set.ts";
+import type { SortedSet } from "../../../../src/store/types/collections/sorted-set.ts";
 import { CALLER, runCommand } from "../../jobs/large-support.ts";
-import { CollectionsFixture } from "./collections-fixture.ts";
+import { CollectionsFixture, writeWholeMembers } from "./collections-fixture.ts";
 
 const MIB = 1024 * 1024;
 
@@ -37,6 +37,7 @@ test.each([1, 2])(
     const random = new Random(seed);
     const scores = new Map<string, number>();
     const commonBytes = [0, 127, 128, 511, 512, 600, 8189, 8192, 8193, 32_704, 70_000];
+    const endFormat2 = writeWholeMembers();
     for (let step = 1; step <= 1200; step++) {
       // The first members are whole ones of format 2.
       const common = commonBytes[random.below(step <= 300 ? 7 : commonBytes.length)]!;
@@ -47,7 +48,8 @@ test.each([1, 2])(
       if (score === undefined) scores.delete(text);
       else scores.set(text, score);
       if (step % 300 > 0) continue;
-      expect(fixture.format).toBe(step === 300 ? 2 : 3);
+      endFormat2();
+      expect((await cutCount()) > 0).toBe(step > 300);
       if (step === 600) await fixture.flush();
       if (step === 900) await fixture.reopen();
       const ordered = [...scores].sort(([a, one], [b, other]) => one - other || (a < b ? -1 : 1));
@@ -120,7 +122,7 @@ function numbered(index: number, bytes: number): Buffer {
 const rankOf = (index: number, bytes: number) =>
   read((set) => set.select(numbered(index, bytes), 0, bytes) && set.rank);
 
-/** Counts the leaves' members that a version before format 3 would misread. */
+/** Counts the leaves' members that are not whole. */
 const cutCount = () =>
   read(
     (set) =>
@@ -130,22 +132,11 @@ const cutCount = () =>
       }).length,
   );
 
-test("a leaf holds a whole member until the log has format 3", async () => {
-  await put(Buffer.alloc(8192, "a"), 0);
-  expect([fixture.format, await cutCount()]).toEqual([2, 0]);
-  await put(Buffer.alloc(8193, "b"), 0);
-  await put(Buffer.alloc(8192, "c"), 0);
-  expect([fixture.format, await cutCount()]).toEqual([3, 2]);
-});
-
-test("a job raises the format only for a member that needs it, and refuses that beside an older node", async () => {
-  await build(40, 8192);
-  expect([fixture.format, await cutCount()]).toEqual([2, 0]);
-  fixture.allowFormat(2);
-  expect(await build(40, 8193).catch((error) => error)).toBe(LONG_MEMBER);
-  expect(await rankOf(33, 8192)).toBe(33);
-  fixture.allowFormat(3);
-  await build(40, 8193);
-  expect([fixture.format, await cutCount()]).toEqual([3, 40]);
-  for (let index = 0; index < 40; index++) expect(await rankOf(index, 8193)).toBe(index);
-});
+test.each([8192, 8193])(
+  "a job cuts members of %d bytes, and they keep their order",
+  async (bytes) => {
+    await build(40, bytes);
+    expect(await cutCount()).toBe(40);
+    for (let index = 0; index < 40; index++) expect(await rankOf(index, bytes)).toBe(index);
+  },
+);

@@ -33,10 +33,6 @@ export class MemoryRecords implements PartRecords {
     return wanted;
   }
 
-  useAnySize(): boolean {
-    return true;
-  }
-
   mayPatch(): boolean {
     return false;
   }

@@ -3,7 +3,7 @@ import { afterEach, beforeEach, expect, spyOn, test } from "bun:test";
 import { Random } from "../../../../bench/load/random.ts";
 import type { Hash } from "../../../../src/store/types/collections/hash.ts";
 import { Page } from "../../../../src/store/types/collections/page.ts";
-import { Parts, TOO_LONG } from "../../../../src/store/types/collections/parts.ts";
+import { Parts } from "../../../../src/store/types/collections/parts.ts";
 import { decodeRoot } from "../../../../src/store/types/collections/root.ts";
 import { CollectionsFixture } from "./collections-fixture.ts";
 
@@ -87,56 +87,9 @@ test("fields that expire in the order of a scan are swept", async () => {
   await expectFields(names.slice(-40));
 });
 
-test("beside an older node a full page refuses to grow without a trace, and its fields shrink, expire and go", async () => {
-  fixture.allowFormat(2);
-  const names = await fill(6000, 1000);
-  const kept = names.slice(-3);
-  await change(names.slice(0, -3), (hash) => hash.remove());
-  await fixture.settle();
-  // The table is small again, and names that come in the order of the earlier scan pile up.
-  const expiry = fixture.nowMs + 1000;
-  const add = (name: string, bytes: number) =>
-    change([name], (hash) => hash.put(LONG_VALUE, 0, bytes, expiry)).catch((error) => error);
-  const added: string[] = [];
-  for (const bytes of [1000, 100, 0])
-    for (;;) {
-      const name = names[added.length]!;
-      const error = await add(name, bytes);
-      if (error === undefined) added.push(name);
-      else {
-        expect(error).toBe(TOO_LONG);
-        break;
-      }
-    }
-  await expectFields([...added, ...kept]);
-  await change([added[0]!], (hash) => hash.setExpiry(0));
-  expect(await add(added[1]!, 900)).toBeUndefined();
-  await fixture.reopen();
-  await sweepExpired();
-  await expectFields([added[0]!, ...kept]);
-});
-
-test("a page that has become full in format 2 continues in another once all nodes read format 3", async () => {
-  fixture.allowFormat(2);
-  const names = await fill(3000, 1000);
-  const kept = names.slice(-3);
-  await change(names.slice(0, -3), (hash) => hash.remove());
-  await fixture.settle();
-  expect(fixture.format).toBe(2);
-  const add = (some: string[]) => change(some, (hash) => hash.put(LONG_VALUE, 0, 1000));
-  let count = 0;
-  while ((await add([names[count]!]).catch((error) => error)) !== TOO_LONG) count++;
-  fixture.allowFormat(3);
-  await add(names.slice(count, 1500));
-  expect(fixture.format).toBe(3);
-  await fixture.reopen();
-  await expectFields([...names.slice(0, 1500), ...kept]);
-});
-
 test("fields grow, expire, return and go in the order of a scan", async () => {
   const names = await fill(12_000, 1);
   const grown = names.slice(0, 1200);
-  fixture.raiseFormat(3);
   const links = spyOn(Page.prototype, "link");
   await change(grown, (hash) => hash.put(LONG_VALUE, 0, 1000));
   const linkCount = links.mock.calls.length;

@@ -20,7 +20,7 @@ import {
   stringBytes,
   writeString,
 } from "../../../../src/store/types/collections/page.ts";
-import { insertInto, Parts } from "../../../../src/store/types/collections/parts.ts";
+import { insertInto, Parts, TOO_LONG } from "../../../../src/store/types/collections/parts.ts";
 import { newRoot, type Root } from "../../../../src/store/types/collections/root.ts";
 import { MemoryRecords } from "./memory-records.ts";
 
@@ -29,10 +29,10 @@ const CONTINUED_BYTES = 64;
 const HELD_BYTES = 4;
 const FREE_BYTES = 4;
 
-function openHashed(records: MemoryRecords, root: Root) {
+function openHashed(records: MemoryRecords, root: Root, continuedBytes = CONTINUED_BYTES) {
   const parts = new Parts(records);
   const strings = new LongStrings(parts);
-  const pages = new HashedPages(parts, strings, root.content, () => root.ordered, CONTINUED_BYTES);
+  const pages = new HashedPages(parts, strings, root.content, () => root.ordered, continuedBytes);
   parts.open(1);
   pages.open(root.hashed, root.count);
   return { parts, pages };
@@ -147,6 +147,46 @@ test.each(SEEDS)(
   },
 );
 
+test.each(["grow", "go"])("the fields of a page that has become full in format 2 %s", (change) => {
+  const records = new MemoryRecords();
+  const root = newRoot(PageContent.HASH, 0, 7);
+  // In format 2 no page continued in another.
+  const old = openHashed(records, root, Number.POSITIVE_INFINITY);
+  old.pages.begin();
+  root.hashed.bytes = old.parts.read(0).length;
+  const model = new Map<string, string>();
+  const put = (pages: HashedPages, name: string, value: string): void => {
+    pages.select(Buffer.from(name), 0, name.length);
+    putValue(pages, Buffer.from(value));
+    model.set(name, value);
+  };
+  const names = Array.from({ length: 20_000 }, (_, index) => `n${index}`).filter(
+    (name) => reverseBits(old.pages.hashOf(Buffer.from(name), 0, name.length)) < 2 ** 24,
+  );
+  for (const bytes of [1000, 100, 0])
+    expect(() => {
+      for (;;) put(old.pages, names[model.size]!, "v".repeat(bytes));
+    }).toThrow(TOO_LONG);
+  old.parts.save(1);
+  root.count = model.size;
+
+  const { parts, pages } = openHashed(records, root);
+  expect(parts.read(0).length).toBeGreaterThan(PAGE_BYTES_MAX - 32);
+  if (change === "grow") for (const name of names) put(pages, name, "w".repeat(1001));
+  else
+    for (const name of [...model.keys()].slice(2)) {
+      pages.select(Buffer.from(name), 0, name.length);
+      pages.remove();
+      model.delete(name);
+    }
+  parts.save(1);
+  expectElements(
+    pages,
+    records,
+    [...model].map(([name, value]) => `${name}=${value}`),
+  );
+});
+
 test.each([0, 1])("a join waits while page %d has no room for a link", (full) => {
   const records = new MemoryRecords();
   const root = newRoot(PageContent.SET, 0, 7);
@@ -171,9 +211,8 @@ test.each([0, 1])("a join waits while page %d has no room for a link", (full) =>
 test("HashedWriter continues a page that gets more names than one holds", () => {
   const records = new MemoryRecords();
   const root = newRoot(PageContent.SET, 0, 7);
-  const staged: Pick<StagedParts, "add" | "useAnySize"> = {
+  const staged: Pick<StagedParts, "add"> = {
     add: (number, bytes, start, end) => records.write(1, number, bytes, start, end),
-    useAnySize: () => true,
   };
   const names = Array.from({ length: 200 }, (_, index) => Buffer.from(`${index}`.padEnd(500)));
   root.count = names.length;

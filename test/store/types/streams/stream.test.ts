@@ -1,7 +1,6 @@
 /** Streams in a real store: trees against an array, freed pages, aborted units, and the check of their records. */
 import { afterEach, beforeEach, expect, test } from "bun:test";
 import { dirname } from "node:path";
-import { RELEASED_FORMAT } from "../../../../src/base/record/formats.ts";
 import { RecordType } from "../../../../src/base/record/record.ts";
 import { isBrokenStreamRecord } from "../../../../src/store/check/check-stream.ts";
 import { deliveriesOf, exactDeliveries } from "../../../../src/store/types/streams/groups.ts";
@@ -167,12 +166,10 @@ test("consumers without an active time get one when they are entered, and keep t
   });
   await fixture.reopen();
   expect(await shown()).toEqual(names.map((_, index) => [7, 5, index]));
-  expect(partsOf(fixture.store).log.format).toBeLessThan(RELEASED_FORMAT);
 });
 
-test("a released entry needs its format, and belongs to no consumer", async () => {
+test("a released entry belongs to no consumer", async () => {
   await read((stream) => putPending(stream, [KEY, KEY]));
-  const { log } = partsOf(fixture.store);
   const release = () =>
     change(({ group }) =>
       group.each(() => {
@@ -180,12 +177,8 @@ test("a released entry needs its format, and belongs to no consumer", async () =
         group.save();
       }),
     );
-  log.refusalOfFormat = (format) => (format < RELEASED_FORMAT ? undefined : new Error("old node"));
-  await expect(release()).rejects.toThrow("old node");
-  log.refusalOfFormat = () => undefined;
   await release();
   await fixture.reopen();
-  expect(partsOf(fixture.store).log.format).toBe(RELEASED_FORMAT);
   expect(await read(readPending)).toEqual(KEY);
   await read(({ group }) =>
     group.each(() => {
