@@ -33,7 +33,7 @@ const PROBATION_MS = 60_000;
 /** A node that has just taken a copy may have inherited lost keys. Its new priority needs a moment to arrive here. */
 const NEW_MEMBER_MS = 500;
 const STANDS_IN =
-  "this node is the writer despite replica-priority 0 or cluster-replica-no-failover, and hands over as soon as another member can lead: see that one with another priority runs";
+  "this node is the primary despite replica-priority 0 or cluster-replica-no-failover, and hands over as soon as another member can lead: see that one with another priority runs";
 
 const SICK_DISK =
   "ERR the disk of this node is corrupt, or has stalled within a minute: choose another replica";

@@ -255,7 +255,7 @@ export class Member {
         this.#replica.onPromisePersisted(event.promise, nowMs);
         break;
       case "appended":
-        assert(this.#writer !== undefined, "a client's frame at a node that is no writer");
+        assert(this.#writer !== undefined, "a client's frame at a node that is no primary");
         this.#writer.onAppended(event.index, nowMs);
         break;
       case "durable":
@@ -384,7 +384,7 @@ export class Member {
   #onHandover(successor: string | undefined, nowMs: number, timeoutMs?: number): void {
     const problem =
       this.#writer === undefined
-        ? "this node is not the writer"
+        ? "this node is not the primary"
         : this.#writer.beginHandover(successor, nowMs, timeoutMs);
     if (problem !== undefined) this.#context.out.log(`no handover: ${problem}`);
   }
@@ -464,7 +464,7 @@ export class Member {
   #advanceWriter(nowMs: number, isSettled: boolean): void {
     const writer = this.#writer!;
     const { document } = this.#context.register;
-    assert(document?.epoch === writer.epoch, "a writer in another epoch than its document");
+    assert(document?.epoch === writer.epoch, "a primary in another epoch than its document");
     writer.advance(nowMs);
     if (document.phase === "ACTIVE" && writer.phase === "activating") {
       this.#suspicion.onServing();
@@ -511,7 +511,7 @@ export class Member {
     if (nowMs - this.#documentBehindSinceMs >= this.#context.options.lossMs) {
       this.#documentBehindSinceMs = Number.POSITIVE_INFINITY;
       this.#context.out.log(
-        `the replica set's document is of epoch ${epoch}, and this node has heard of ${promisedEpoch}: either the coordinator is out of reach, or it was put back to older data, and this replica set gets no new writer`,
+        `the replica set's document is of epoch ${epoch}, and this node has heard of ${promisedEpoch}: either the coordinator is out of reach, or it was put back to older data, and this replica set gets no new primary`,
       );
     }
     return true;

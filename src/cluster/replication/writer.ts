@@ -67,8 +67,8 @@ export class Writer {
     this.epoch = epoch;
     this.#startIndex = log.lastIndex + 1;
     this.#awakeSinceMs = nowMs;
-    assert(log.isDurable, "a writer that starts on a log that is not durable");
-    assert(log.table.last.epoch < epoch, "a writer whose log has frames of its epoch already");
+    assert(log.isDurable, "a primary that starts on a log that is not durable");
+    assert(log.table.last.epoch < epoch, "a primary whose log has frames of its epoch already");
     out.push({ type: "append-epoch-start", epoch, index: this.#startIndex });
     log.append(epoch, this.#startIndex);
     out.push({ type: "sync" });
@@ -124,7 +124,7 @@ export class Writer {
   }
 
   onAppended(index: number, nowMs: number): void {
-    assert(this.#phase === "serving", "a client's frame before its writer serves");
+    assert(this.#phase === "serving", "a client's frame before its primary serves");
     this.#context.log.append(this.epoch, index);
     for (const peer of this.#peers.values())
       if (peer.state === "replicate") this.#ship(peer, nowMs);
@@ -211,12 +211,12 @@ export class Writer {
     timeoutMs = Infinity,
   ): string | undefined {
     if (this.#phase !== "serving" || this.#handover !== undefined)
-      return "this node is not a serving writer";
+      return "this node is not a serving primary";
     const successor = wanted ?? this.#rankSuccessors(nowMs)[0]?.nodeId;
     const members = this.#document().members;
     if (successor === undefined || !members.some((each) => each.nodeId === successor))
       return "no other member can take over";
-    if (successor === this.#context.nodeId) return "this node is the writer already";
+    if (successor === this.#context.nodeId) return "this node is the primary already";
     const deadlineMs = nowMs + Math.min(timeoutMs, this.#context.options.handoverMs);
     this.#handover = { successor, deadlineMs };
     this.#context.out.push({ type: "pause" });
@@ -320,7 +320,7 @@ export class Writer {
         : nextMembership(this.#membershipView(nowMs, this.#swapped !== undefined));
     if (next === undefined) return;
     this.#nextProposalMs = nowMs + options.retryMs;
-    assert(isListed(next.members, this.#context), "a membership without its writer");
+    assert(isListed(next.members, this.#context), "a membership without its primary");
     assert(next.members.length >= next.writeQuorum, "a membership smaller than its quorum");
     register.propose(next);
   }

@@ -69,7 +69,7 @@ import { loadUpcoming } from "./upcoming-keys.ts";
 
 const NOT_IN_MULTI = "ERR Command not allowed inside a transaction";
 const BASE_UNREAD =
-  "TRYAGAIN this replica cannot read a value from its disk, and is behind until it can or has a copy: send the command to the writer";
+  "TRYAGAIN this replica cannot read a value from its disk, and is behind until it can or has a copy: send the command to the primary";
 
 export interface DispatcherOptions {
   readonly server: ServerContext;

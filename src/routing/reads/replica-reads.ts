@@ -32,7 +32,7 @@ import { type Confirmation, ReadQuestions } from "./read-questions.ts";
 /** Interval at which a read that cannot be forwarded asks again. */
 const RETRY_MS = 20;
 const UNCONFIRMED =
-  "TRYAGAIN this replica cannot confirm with its writer that its data is current: ask the writer, or accept old data by CLIENT READS STALE";
+  "TRYAGAIN this replica cannot confirm with its primary that its data is current: ask the primary, or accept old data by CLIENT READS STALE";
 
 export interface ReplicaReadsParts {
   readonly node: RoutedNode;
