@@ -81,7 +81,7 @@ test("the package's ZooKeeper gets a short limit for name servers, which the ope
   expect(stdout.toString()).toBe("timeout:1 timeout:3\n");
 });
 
-test("every kind of installation starts ZooKeeper through the same guard", () => {
+test("every kind of installation starts ZooKeeper through the same guard (npm run guard copies it)", () => {
   const guard = read("deploy/helm/dkv/files/zookeeper-guard.sh");
   expect(read("deploy/debian/zookeeper")).toContain(guard);
   expect(read("deploy/kubernetes/zookeeper.yaml")).toContain(guard.replace(/^(?=.)/gm, "    "));

@@ -181,3 +181,4 @@ data:
     all_run() {
       for other in $others; do timeout 2 bash -c ': <"/dev/tcp/$0"' "$other" 2>/dev/null || return 1; done
     }
+    # End of the copy of deploy/helm/dkv/files/zookeeper-guard.sh, which `npm run guard` writes.
