@@ -1,6 +1,6 @@
 /**
  * A node of a cluster in the simulator: production's ClusterNode, Store and Server on a simulated disk, clock and
- * network, put together as src/app/node/cluster-server.ts does it.
+ * network, put together as src/app/cluster/cluster-server.ts does it.
  *
  *     clients ══ client-port.ts ══► Server ─► router ─┬─► store ◄── ClusterNode ══ sim-peer-port.ts ══ other nodes
  *                                                     └─► PeerForwarding ══ forward-transport.ts ══ other nodes
