@@ -14,7 +14,7 @@ import { decodeFloor, type ToldFloor } from "./outcome-messages.ts";
 
 const ASK_MS = 1000;
 const IDLE_ASK_MS = 5000;
-/** The members keep their log for this time and that of a doubt (cluster/member/store-log.ts). A question ends a link's rest. */
+/** The members keep their log for this time and that of a doubt (cluster/member/store-log.ts). Asking more often would wake idle links. */
 const FLOOR_AGE_MS_MAX = 10_000;
 const NEVER = Number.MIN_SAFE_INTEGER;
 
