@@ -39,7 +39,7 @@ const KIB = 1024;
 const MIB = 1024 * KIB;
 const GIB = 1024 * MIB;
 const SECONDS = { min: 0, max: 2 ** 31 - 1 };
-/** For directives with which dkv 0.1.0 started whatever their value. */
+/** For directives that take any integer. */
 const ANY_INTEGER = { ...UNBOUNDED, min: -UNBOUNDED.max };
 
 const NETWORK = {

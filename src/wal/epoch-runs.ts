@@ -48,7 +48,7 @@ export const KEPT_RUNS = 4096;
 
 /** Returns the runs with at most KEPT_RUNS that start before frame `end`, after one of epoch 0 for all older ones. */
 export function recentRuns(runs: readonly EpochRun[], end = Number.POSITIVE_INFINITY): EpochRun[] {
-  // A claimant before version 0.11.0 halts if its epoch is forgotten. So all runs stay while they surely fit a message.
+  // All runs stay while they surely fit a message.
   if ((runs.at(-1)?.epoch ?? 0) < EPOCH_RUNS_MAX) return [...runs];
   const oldCount = runs.findLastIndex((run) => run.first < end) + 1 - KEPT_RUNS;
   return oldCount > 1 ? runs.toSpliced(0, oldCount, { epoch: 0, first: 1 }) : [...runs];

@@ -8,6 +8,7 @@ import { runTool } from "../support/tool.ts";
 
 const OLD = join(previousCheckout(), "dist/dkv");
 const NEW = undefined;
+const EARLIER = join(import.meta.dirname, "../support/earlier-version.ts");
 const CLOSED = "now need a login";
 const AUTH = ["--zookeeper-auth", "dkv:of-the-test"];
 const OPTIONAL = ["--cluster-secret-optional", "yes"];
@@ -27,11 +28,13 @@ const untilReady = (node: ClusterProcess) =>
     () => node.lastWords,
   );
 
-async function found(flags: readonly string[]): Promise<void> {
+/** With `preload`, this checkout forms the cluster in place of the previous release. */
+async function found(flags: readonly string[], preload?: string): Promise<void> {
   const shape = { sets: 1, nodesPerSet: 3, writeQuorum: 2, absent: 3, hasHttp: true };
   cluster = await DkvCluster.start({ ...shape, flags: ["--cluster-mode", "plain"] });
   for (const node of [cluster.prepare(), cluster.prepare(), cluster.prepare()]) {
-    node.program = OLD;
+    node.program = preload === undefined ? OLD : NEW;
+    node.preload = preload;
     node.launch(flags);
   }
   for (const node of cluster.nodes) await untilReady(node);
@@ -46,6 +49,7 @@ async function roll(
     away.add(node);
     await node.stop();
     node.program = program;
+    node.preload = undefined;
     node.launch(flags);
     await untilReady(node);
     away.delete(node);
@@ -89,6 +93,25 @@ test("without zookeeper-auth, the documents close after the last gateway; with i
     await roll(all, NEW);
   });
   for (const each of all) expect(await each.ask("AUTH", "app", "pw")).toBe("OK");
+});
+
+test.each([
+  ["finalized", undefined],
+  ["not finalized", EARLIER],
+])("three nodes and a gateway, %s, are upgraded and rolled back", async (_, preload) => {
+  await found(AUTH, preload);
+  if (preload !== undefined) await roll(cluster.nodes, OLD, AUTH);
+  const gateway = cluster.prepareGateway();
+  gateway.program = OLD;
+  gateway.launch(AUTH);
+  await gateway.untilReady();
+  const all = [...cluster.nodes, gateway];
+  const status = async () =>
+    (await runTool(["cluster", "status", "-p", `${cluster.nodes[0]!.port}`])).stdout;
+  expect((await status()).includes("not finalized")).toBe(preload !== undefined);
+  await underLoad(() => roll(all, NEW, AUTH));
+  await underLoad(() => roll(all, OLD, AUTH));
+  expect(await status()).toContain("data format 12");
 });
 
 test("without a secret, two rounds bring one", async () => {

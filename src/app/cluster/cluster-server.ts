@@ -19,6 +19,7 @@ import { SecretKeeper } from "../../cluster/coordination/secret-keeper.ts";
 import type { CurrentTopology } from "../../cluster/current-topology.ts";
 import { ClusterNode } from "../../cluster/node/cluster-node.ts";
 import { TransportPeers } from "../../cluster/node/transport-peers.ts";
+import { refuseOldPeers, requireNoOldPeer } from "../../cluster/old-peers.ts";
 import { readKept } from "../../cluster/orphan/kept-documents.ts";
 import { isDamage } from "../../cluster/start/damaged-start.ts";
 import { usageOf } from "../../cluster/start/unused-directory.ts";
@@ -124,6 +125,7 @@ export class ClusterServer implements RunningNode {
   ): Promise<ClusterServer> {
     const node = new ClusterServer(parts);
     await node.#start(settings, coordinator);
+    refuseOldPeers({ clock: parts.clock, logger: node.#log }, node.topology, node.#sockets);
     node.#watch(settings, ensemble);
     if (coordinator.protect !== undefined) node.#keepSecret(coordinator.protect.bind(coordinator));
     await node.#serve(node.#node.orphan.coordinator, node.#routedNode());
@@ -201,6 +203,7 @@ export class ClusterServer implements RunningNode {
       coordinator,
       zookeeper: { address: config.get("zookeeper"), hasAuth: zookeeperLogins(config).length > 0 },
       secrets: linkSecrets(config),
+      checkPeers: (ownId) => requireNoOldPeer({ coordinator, clock, logger: this.#log }, ownId),
       fileSystem,
       directory,
       clock,

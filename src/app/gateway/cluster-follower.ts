@@ -5,8 +5,6 @@
 import { type Clock, sleep } from "../../base/clock.ts";
 import { StartupError } from "../../base/errors.ts";
 import type { Logger } from "../../base/logger.ts";
-import { knowsGateways } from "../../base/record/formats.ts";
-import { addressOf } from "../../base/text/typed-words.ts";
 import type { Coordinator } from "../../cluster/coordination/coordinator.ts";
 import type { FoundDocument } from "../../cluster/coordination/document-folder.ts";
 import {
@@ -114,16 +112,6 @@ export class ClusterFollower {
       clusterId,
       onDocument: ({ document }) => takeDatabases(document),
     });
-  }
-
-  /** Why no gateway may serve this cluster now, with what to do; undefined if it may. */
-  get obstacle(): string | undefined {
-    const { nodes, spares } = this.topology.value;
-    const old = [...nodes, ...spares.filter(({ health }) => health !== "fail")].find(
-      ({ version }) => version !== undefined && !knowsGateways(version),
-    );
-    if (old === undefined) return undefined;
-    return `the node at ${addressOf(old)} runs dkv ${old.version}, which has no gateways: upgrade all nodes, or connect to a node`;
   }
 
   /** Takes a node's word that a set has a new writer, which may come before that of ZooKeeper. */

@@ -16,6 +16,7 @@ import type { Coordinator } from "../../cluster/coordination/coordinator.ts";
 import type { ClusterDocument } from "../../cluster/coordination/documents.ts";
 import { StoreLog } from "../../cluster/member/store-log.ts";
 import { logOutages, outageCauses } from "../../cluster/node/outage.ts";
+import { refuseOldPeers, requireNoOldPeer } from "../../cluster/old-peers.ts";
 import { SocketTransport } from "../../cluster/transport/socket-transport.ts";
 import type { PeerEndpoint, PeerTarget } from "../../cluster/transport/transport.ts";
 import { WatchedTransport } from "../../cluster/transport/watched-transport.ts";
@@ -77,7 +78,6 @@ export class GatewayServer implements RunningNode {
   readonly #storeLog: StoreLog;
   readonly #outageLog: Timer;
   readonly server: Server;
-  #addresses: ReadonlyMap<string, PeerEndpoint> = new Map();
   #isServing = false;
   /** Runs the questions of nodes. */
   #loopback: PeerLink | undefined = undefined;
@@ -91,6 +91,7 @@ export class GatewayServer implements RunningNode {
     const { config, clock, random } = given;
     const logger = given.logger.child("cluster");
     const cluster = await awaitCluster({ coordinator, config, clock, logger });
+    await requireNoOldPeer({ coordinator, clock, logger });
     config.adopt("cluster-slot-hash", cluster.slotHash ?? "crc32");
     const fileSystem = new AnonymousFiles();
     const parts = { ...given, executor: new TurnExecutor(fileSystem, clock) };
@@ -131,12 +132,12 @@ export class GatewayServer implements RunningNode {
     this.#storeLog = storeLog;
     this.#self = describe(parts);
     const { id } = this.#self;
-    this.#cluster = new ClusterFollower({ coordinator, config, clock, logger }, cluster, (all) => {
-      this.#addresses = all;
-      this.#link();
-    });
+    this.#cluster = new ClusterFollower({ coordinator, config, clock, logger }, cluster, (all) =>
+      this.#link(all),
+    );
     const { topology } = this.#cluster;
     this.#sockets = this.#openSockets(cluster.id, settings);
+    refuseOldPeers({ clock, logger }, topology, this.#sockets);
     const transport = new WatchedTransport(this.#sockets, clock);
     this.#transport = transport;
     this.#nodes = new LinkedNodes({
@@ -226,7 +227,7 @@ export class GatewayServer implements RunningNode {
   }
 
   get #obstacle(): string | undefined {
-    return this.#cluster.obstacle ?? (this.#isServing ? this.#weakness : undefined);
+    return this.#isServing ? this.#weakness : undefined;
   }
 
   #openSockets(clusterId: string, { peerTls }: LinkSettings): SocketTransport {
@@ -262,10 +263,8 @@ export class GatewayServer implements RunningNode {
     });
   }
 
-  /** An older node would close the link at the first message, and would not wait for this gateway when the users change. */
-  #link(): void {
-    const addresses = this.#cluster.obstacle === undefined ? [...this.#addresses] : [];
-    const targets = addresses.map(([id, endpoint]): [string, PeerTarget] => [
+  #link(addresses: ReadonlyMap<string, PeerEndpoint>): void {
+    const targets = [...addresses].map(([id, endpoint]): [string, PeerTarget] => [
       id,
       { ...endpoint, purposes: ["forward"] },
     ]);
@@ -280,7 +279,6 @@ export class GatewayServer implements RunningNode {
     users.unconfirmed = isBarred ? `ERR ${obstacle}` : UNLINKED;
     if (isBarred === users.isBarred) return;
     users.isBarred = isBarred;
-    this.#link();
     if (!isBarred) return;
     this.#log.warn({}, `the gateway closes its clients, since ${obstacle}`);
     // Subscribers would wait in silence.

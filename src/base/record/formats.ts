@@ -71,11 +71,6 @@ export function knowsReadIndex(version: string): boolean {
   return compareVersions(version, "0.5.0") >= 0;
 }
 
-/** Returns true if `version` of dkv serves gateways. */
-export function knowsGateways(version: string): boolean {
-  return compareVersions(version, "0.13.0") >= 0;
-}
-
 /** Returns true if `version` of dkv logs in at ZooKeeper by the cluster's secret. */
 export function knowsSecretLogin(version: string): boolean {
   return compareVersions(version, "0.15.0") >= 0;
@@ -91,35 +86,11 @@ export function knowsReceipts(version: string): boolean {
   return compareVersions(version, "0.13.0") >= 0;
 }
 
-const RULE_SINCE_0140 =
-  /(?<= "?)[+-]((cf|cms|tdigest|topk)\.\w+|v(add|card|dim|emb|[gs]etattr|info|ismember|links|randmember|range|rem|sim))\|[^ )]*/;
-const RULE_SINCE_0130 = /(?<= "?)[+-]finalize(\|[^ )]*|(?=[ )]|$))/;
-const RULE_SINCE_0120 = /(?<= "?)[+-](trial(?=[ )]|$)|(trial|ft\.config)\|[^ )]*)/;
-const RULE_SINCE_0110 = /(?<= "?)[+-]scrub(\|[^ )]*|(?=[ )]|$))/;
-const RULE_SINCE_090 = /(?<= "?)[+-]ts\.\w+\|[^ )]*/;
-const RULE_SINCE_080 =
-  /(?<= "?)[+-]((compact|feed\|release)(?=[ )]|$)|(compact|increx|ft\.(aliaslist|cursor|explain(cli)?|tagvals))\|[^ )]*)/;
-/** An older version takes the names of these commands, but no subcommand and no first argument. */
-const RULE_SINCE_070 = /(?<= "?)[+-]ft\.\w+\|[^ )]*/;
-const RULE_SINCE_060 = /(?<= "?)[+-](bf|json)\.\w+\|[^ )]*/;
-const RULE_SINCE_050 = /(?<= "?)[+-]client\|reads(?=[ )]|$)/;
-/** A rule for FEED, or for a first argument of another command of 0.4.0. An older version takes the other commands' names. */
-const RULE_SINCE_040 =
-  /(?<= "?)[+-](feed(\|\w+)?(?=[ )]|$)|(delex|delifeq|digest|msetex|xackdel|xcfgset|xdelex|xidmprecord|xnack)\|[^ )]*)/;
-
-/** Ascending. */
-const RULES_SINCE = [
-  ["0.4.0", RULE_SINCE_040],
-  ["0.5.0", RULE_SINCE_050],
-  ["0.6.0", RULE_SINCE_060],
-  ["0.7.0", RULE_SINCE_070],
-  ["0.8.0", RULE_SINCE_080],
-  ["0.9.0", RULE_SINCE_090],
-  ["0.11.0", RULE_SINCE_0110],
-  ["0.12.0", RULE_SINCE_0120],
-  ["0.13.0", RULE_SINCE_0130],
-  ["0.14.0", RULE_SINCE_0140],
-] as const;
+/**
+ * The ACL rules that OLDEST_PEER does not know, with the first version that does; ascending. A new command needs a row. The pattern
+ * is looked for in a user's stored text, where a rule follows a space or a quote: /(?<= "?)[+-]name(\|[^ )]*|(?=[ )]|$))/.
+ */
+export const RULES_SINCE: readonly (readonly [since: string, pattern: RegExp])[] = [];
 
 function rulesUnknownTo(version: string, text: string): { since: string; rule: string }[] {
   return RULES_SINCE.flatMap(([since, pattern]) => {

@@ -56,6 +56,7 @@ import { openOrSetAside } from "../start/damaged-start.ts";
 import { ForkedLog } from "../start/forked-log.ts";
 import {
   type JoinedCluster,
+  type JoinOptions,
   joinCluster,
   markAsCopy,
   segmentBytesMaxOf,
@@ -128,6 +129,7 @@ export interface ClusterNodeOptions {
   readonly configuredUsers?: ConfiguredUsers | undefined;
   /** As in JoinOptions. */
   readonly secrets?: readonly string[] | undefined;
+  readonly checkPeers?: JoinOptions["checkPeers"];
   readonly replication: ReplicationOptions;
   /** Undefined for a node without that directive. */
   readonly databases?: DatabaseSetting;
@@ -281,6 +283,7 @@ export class ClusterNode {
       founderLog: options.founderLog,
       configuredUsers: options.configuredUsers,
       secrets: options.secrets,
+      checkPeers: options.checkPeers,
       segmentBytes: options.store.segmentBytes,
       segmentBytesMax: segmentBytesMaxOf(options.store),
     });

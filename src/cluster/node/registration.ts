@@ -388,16 +388,7 @@ export class Registration {
   /** Returns true if a presence that still existed after `waitedMs` may be a leftover of a process that has ended. */
   async #mayBeLeftover(waitedMs: number): Promise<boolean> {
     const { coordinator, node } = this.#options;
-    const path = sessionPath(node.id);
-    const read = await coordinator.read(path);
-    if (read.kind === "unavailable") return true;
-    let timeoutMs = UNTOLD_TIMEOUT_MS;
-    try {
-      if (read.kind === "ok") timeoutMs = sessionDocument.parse(path, read.data).timeoutMs;
-    } catch (error) {
-      if (!(error instanceof DocumentError)) throw error;
-    }
-    return waitedMs <= LEFTOVER_TIMEOUTS * Math.max(timeoutMs, coordinator.session.timeoutMs);
+    return waitedMs <= (await leftoverMsOf(coordinator, node.id));
   }
 
   #giveWay(): void {
@@ -405,6 +396,20 @@ export class Registration {
     this.stop();
     this.#options.onRival();
   }
+}
+
+/** Returns how long the node's presence may stay after its process has ended; Infinity if the coordinator cannot be asked. */
+export async function leftoverMsOf(coordinator: Coordinator, nodeId: string): Promise<number> {
+  const path = sessionPath(nodeId);
+  const read = await coordinator.read(path);
+  if (read.kind === "unavailable") return Number.POSITIVE_INFINITY;
+  let timeoutMs = UNTOLD_TIMEOUT_MS;
+  try {
+    if (read.kind === "ok") timeoutMs = sessionDocument.parse(path, read.data).timeoutMs;
+  } catch (error) {
+    if (!(error instanceof DocumentError)) throw error;
+  }
+  return LEFTOVER_TIMEOUTS * Math.max(timeoutMs, coordinator.session.timeoutMs);
 }
 
 function isElsewhere(known: NodeDocument, node: NodeDocument): boolean {

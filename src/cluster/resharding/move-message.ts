@@ -11,8 +11,8 @@
  * number and by the checksum over all pieces before it. So nothing is written twice and nothing is left out, even if the
  * source has a new writer. The piece must also lead to the checksum `after`.
  *
- * dkv 0.3 refuses unknown fields, and drops pieces that arrive while it writes one. It ignores a second part of an ask or a
- * status, so the fields of the window travel there, as JSON. A source has one piece under way unless a status grants more.
+ * The fields of the window travel as JSON in a second part of an ask or a status.
+ * A source has one piece under way unless a status grants more.
  */
 import { z } from "zod";
 import type { ResumePoint } from "../../store/log/slot-moves.ts";

@@ -106,6 +106,8 @@ export interface JoinOptions {
   /** The size of segments that this node would choose, and the largest for which it has memory. */
   readonly segmentBytes: number;
   readonly segmentBytesMax: number;
+  /** Throws StartupError if this node cannot work with the nodes that run (old-peers.ts). A new node has no id yet. */
+  readonly checkPeers?: ((ownId: string | undefined) => Promise<void>) | undefined;
   random(bytes: number): Uint8Array;
 }
 
@@ -135,6 +137,7 @@ export async function joinCluster(options: JoinOptions): Promise<JoinedCluster> 
   const founder = hasOwnData ? founderOf(options) : undefined;
   const kept = stored && readKept(options, stored.state.clusterId);
   const found = await findCluster(options, { stored, seed, founder, restored });
+  if (found !== undefined) await options.checkPeers?.(stored?.state.nodeId);
   if (stored !== undefined && releaseUnused(options, stored, found)) return joinCluster(options);
   const cluster = found ?? kept?.cluster ?? presumedCluster(options, stored!, seed);
   requireSlotHash(options, cluster);

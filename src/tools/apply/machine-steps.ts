@@ -1,4 +1,5 @@
 /** The steps that change one machine. `cluster apply` runs them through SSH, and `cluster install --update` on the machine itself. */
+import { isTooOld, OLDEST_PEER, tooOldText, UPGRADE_ADVICE } from "../../base/oldest-peer.ts";
 import { FORMATS, formatOfVersion } from "../../base/record/formats.ts";
 import {
   endsStart,
@@ -42,6 +43,26 @@ export function requireFormat({ version }: DebianPackage, host: string, format =
   );
 }
 
+/** Throws ToolError if the machine would have a version that is too old, or would run one beside a later package. */
+function requireOldestPeer(
+  debian: DebianPackage | undefined,
+  host: string,
+  state: MachineState,
+): void {
+  if (debian !== undefined && isTooOld(debian.version))
+    throw new ToolError(`the package is ${tooOldText(debian.version)}`, {
+      hint: "Take a later package. To go further back, export the data and import it.",
+    });
+  if (state.version === undefined || !isTooOld(state.version)) return;
+  const running = [...state.services]
+    .filter(([unit, { activity }]) => unit !== "dkv-zookeeper" && activity !== "stopped")
+    .map(([unit]) => unit);
+  if (debian !== undefined && running.length === 0) return;
+  throw new ToolError(`${host} has ${tooOldText(state.version)}`, {
+    hint: `${UPGRADE_ADVICE}.\nFor the first, use dkv cluster apply of ${OLDEST_PEER}. For the second, stop ${running.join(" and ") || "dkv"} on each machine with systemctl, and run: dkv cluster apply --package dkv.deb`,
+  });
+}
+
 /** Throws ToolError if the machine would have no dkv that can run. */
 export function requireProgram(
   { debian }: MachineContext,
@@ -52,6 +73,7 @@ export function requireProgram(
     throw new ToolError(`${host} has no dkv`, {
       hint: "Add --package dkv.deb, which npm run build makes.",
     });
+  requireOldestPeer(debian, host, state);
   if (debian === undefined) return;
   if (debian.architecture !== state.architecture)
     throw new ToolError(
@@ -140,7 +162,7 @@ export async function requireStartable(
 export function checkSteps(context: MachineContext, change: MachineChange): Step[] {
   const { machine, state, needsPackage, services } = change;
   const version = context.debian?.version ?? state.version!;
-  requireNodes(machine, state, version);
+  requireNodes(machine, state);
   if (!needsPackage && services.every(({ files }) => files.size === 0)) return [];
   requireKnownCommands(machine, version);
   const session = sessionOf(context, machine);

@@ -8,13 +8,7 @@ import { storeRecord } from "./folder/folder-store.ts";
 import type { MachineService } from "./folder/services.ts";
 import { requireProgram, sessionOf } from "./machine-steps.ts";
 import type { ApplyProcedure, ProcedureContext, ProcedurePlan, Step } from "./procedure.ts";
-import {
-  requireGatewayVersion,
-  requireOwnMachine,
-  requireSameSecrets,
-  requireSecondSecrets,
-  requireWayBack,
-} from "./refusals.ts";
+import { requireOwnMachine, requireSameSecrets, requireWayBack } from "./refusals.ts";
 import { observeAll, prepareSteps, rollSteps } from "./rolling.ts";
 import { requireNoGatewayUsers } from "./stored-users.ts";
 import { checkCluster } from "./waiting.ts";
@@ -49,7 +43,7 @@ function requireSurvivors(context: ProcedureContext, isServing: boolean): void {
   }
 }
 
-/** A folder of 0.12.0 or earlier does not say whether it has had a cluster, but its backup does. */
+/** A folder without a record does not say whether it has had a cluster, but its backup does. */
 function beginStep(context: ProcedureContext): Step {
   const { folder } = context;
   const machine = folder.machinesWith("node")[0]!;
@@ -117,8 +111,6 @@ export async function planChanges(context: ProcedureContext): Promise<ProcedureP
 
 /** Throws ToolError if a machine is not the folder's, or would have no program. */
 export function requireMachines(context: ProcedureContext): void {
-  requireSecondSecrets(context);
-  requireGatewayVersion(context);
   for (const machine of context.folder.machines) {
     const state = context.states.get(machine.host)!;
     requireOwnMachine(machine, state);

@@ -1,22 +1,17 @@
 /** The differences between a machine and its folder that no restart may bring about. */
 import { basename, join } from "node:path";
 import { decodeText, linesOf } from "../../base/disk/text-file.ts";
-import { knowsGateways, ruleUnknownTo } from "../../base/record/formats.ts";
-import { counted } from "../../base/text/figures.ts";
+import { ruleUnknownTo } from "../../base/record/formats.ts";
 import { mixedMachine } from "../setup/install-machine.ts";
 import { readProperties } from "../setup/java-properties.ts";
 import { GATEWAY_FILE, PLACES, targetOf } from "../setup/machine-files.ts";
-import { SETS_SINCE } from "../setup/machine-nodes.ts";
 import { ToolError } from "../tool-error.ts";
-import { type ClusterState, linkedGatewayCount } from "./cluster-access.ts";
+import type { ClusterState } from "./cluster-access.ts";
 import { type FileSet, MachineFolder } from "./folder/cluster-folder.ts";
 import { directiveOf } from "./folder/settings-text.ts";
 import type { MachineState } from "./machine/machine-session.ts";
 import type { ProcedureContext } from "./procedure.ts";
 import { hasReplacedPassword } from "./stored-users.ts";
-
-const GATEWAYS_SINCE = "0.13.0";
-const REDIS8_SINCE = "0.14.0";
 
 type Reading = (machine: MachineFolder) => string | undefined;
 
@@ -38,9 +33,6 @@ const FIXED: Readonly<Record<string, Reading>> = {
   "ZooKeeper's dataDir": (machine) => machine.service("zookeeper")?.dataDirectory,
   "ZooKeeper's myid": file("myid"),
 };
-
-/** The first version whose nodes accept two secrets. */
-export const SECOND_SECRETS_SINCE = "0.13.0";
 
 /** The first and the second value, by the word of `cluster rotate`. A node with a new value cannot work with the others, or with its clients. */
 const SECRETS: Readonly<Record<string, readonly [Reading, Reading]>> = {
@@ -73,13 +65,9 @@ function requireSameDirectories(
   }
 }
 
-/** Throws ToolError if the machine has a node that no procedure would see, or if this version cannot run the folder's nodes. */
-export function requireNodes(machine: MachineFolder, state: MachineState, version: string): void {
+/** Throws ToolError if the machine has a node that no procedure would see. */
+export function requireNodes(machine: MachineFolder, state: MachineState): void {
   const { host, path, services } = machine;
-  if (services.some(({ unit }) => unit.includes("@")) && Bun.semver.order(version, SETS_SINCE) < 0)
-    throw new ToolError(`dkv ${version} cannot run several replica sets on ${host}`, {
-      hint: `Add --package with ${SETS_SINCE} or later.`,
-    });
   const stray = installedFolder(machine, state).services.find(
     ({ kind, unit }) => kind === "node" && services.every((it) => it.unit !== unit),
   );
@@ -121,31 +109,11 @@ export function requireOwnMachine(machine: MachineFolder, state: MachineState): 
     });
 }
 
-/** Throws ToolError if the folder has a gateway, and a machine would have a version without gateways. */
-export function requireGatewayVersion({ folder, states, debian }: ProcedureContext): void {
-  const gateways = folder.folders.filter((it) => it.service("gateway")).map(({ host }) => host);
-  for (const [host, state] of gateways.length === 0 ? [] : states) {
-    const version = debian?.version ?? state.version ?? GATEWAYS_SINCE;
-    if (Bun.semver.order(version, GATEWAYS_SINCE) >= 0) continue;
-    throw new ToolError(`with dkv ${version} on ${host}, no gateway can serve`, {
-      hint: `Add --package with ${GATEWAYS_SINCE} or later. To go back, connect the applications to the nodes, and then run: dkv cluster apply --drop-gateways ${gateways.join(",")}`,
-    });
-  }
-}
-
-/** Throws ToolError if the settings name a command or a release of Redis that this version lacks. Before 0.12.0, only its start would show that. */
+/** Throws ToolError if the settings name a command that this version lacks. */
 export function requireKnownCommands(
   { path, files, settings }: MachineFolder,
   version: string,
 ): void {
-  const level = settings.lineOf("redis-compatibility");
-  if (level?.args[0] === "8" && Bun.semver.order(version, REDIS8_SINCE) < 0)
-    throw new ToolError(
-      `${level.place}: dkv ${version} does not start with redis-compatibility 8`,
-      {
-        hint: `Set 7.4 for all machines, or install ${REDIS8_SINCE} or later.`,
-      },
-    );
   const named = settings.lines.flatMap(({ name, args, place }) => {
     if (directiveOf(name) === "rename-command") return { place, words: [`-${args[0]}`] };
     return directiveOf(name) === "user" ? { place, words: args.slice(1) } : [];
@@ -179,14 +147,6 @@ export function requireWayBack({ debian }: ProcedureContext, cluster: ClusterSta
         },
       );
   }
-  const count = linkedGatewayCount(cluster);
-  if (count > 0 && !knowsGateways(version))
-    throw new ToolError(
-      `the cluster has ${counted(count, "gateway")}, and dkv ${version} serves none`,
-      {
-        hint: "Connect the applications to the nodes, and stop the gateways. dkv cluster status lists them.",
-      },
-    );
 }
 
 /** Returns the file and line for which OBSERVE_SERVICE (machine-scripts.ts) cannot ask the server for its role. */
@@ -250,16 +210,6 @@ export async function requireSameSecrets(context: ProcedureContext): Promise<voi
       hint: `Take the folder's newest copy, or put the former value back and run: dkv cluster rotate ${name}`,
     });
   }
-}
-
-/** Throws ToolError for a package whose nodes would know only one of a rotation's two secrets. */
-export function requireSecondSecrets({ folder, debian }: ProcedureContext): void {
-  const { rotation } = folder.record;
-  if (rotation === undefined || debian === undefined) return;
-  if (Bun.semver.order(debian.version, SECOND_SECRETS_SINCE) < 0)
-    throw new ToolError(`dkv ${debian.version} cannot take part in a rotation`, {
-      hint: `First bring it to its end: dkv cluster rotate ${rotation.name}`,
-    });
 }
 
 /**

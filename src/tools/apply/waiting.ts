@@ -66,7 +66,7 @@ function placedServices({ folder, sessions }: ProcedureContext): PlacedService[]
     .flatMap((machine) => machine.services.map((service) => ({ machine, service })));
 }
 
-/** Asks the machines, since a node before 0.12.0 knows nothing of ZooKeeper's servers. */
+/** Asks the machines, since no node may be running yet. */
 export async function idleServices(
   context: ProcedureContext,
   services: readonly PlacedService[],

@@ -94,7 +94,7 @@ export function addRotateCommand(cluster: Command, environment: SetupEnvironment
   ca             and all certificates. It stops until clients trust both, and --finish
 
 It edits the folder and applies it through ssh, in three rounds: accept both, use the new, drop the old.
-Nodes only reload. For certificates, ZooKeeper's servers restart one at a time. All machines need dkv 0.13.0 or later.
+Nodes only reload. For certificates, ZooKeeper's servers restart one at a time.
 Run the same command again to continue. Afterwards, renew your copies of the folder.
 
 Exit status: 0 done or waiting for --finish, 1 a step has failed or the answer was no, 2 refused before any change.

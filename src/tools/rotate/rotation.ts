@@ -25,7 +25,7 @@ import type {
   RunFlags,
   Step,
 } from "../apply/procedure.ts";
-import { requireSameSecrets, SECOND_SECRETS_SINCE } from "../apply/refusals.ts";
+import { requireSameSecrets } from "../apply/refusals.ts";
 import { observeAll, rollSteps } from "../apply/rolling.ts";
 import { checkCluster, waitUntil } from "../apply/waiting.ts";
 import { ToolError } from "../tool-error.ts";
@@ -92,7 +92,7 @@ function canReload({ folder, states }: RotateContext, name: string): boolean {
   );
 }
 
-/** Throws ToolError unless each machine has its data, and a version that can rotate. A new rotation also needs the folder's files there. */
+/** Throws ToolError unless each machine has its data. A new rotation also needs the folder's files there. */
 function requireReady(context: RotateContext, isNew: boolean): void {
   const { folder, states } = context;
   const apply = commandFor("apply", folder);
@@ -103,11 +103,6 @@ function requireReady(context: RotateContext, isNew: boolean): void {
     const isEmpty = services.some((it) => it.service.dataDirectory && !it.state.hasData);
     if (state.version === undefined || isEmpty)
       throw new ToolError(`${host} is not set up`, { hint: `First run: ${apply}` });
-    if (Bun.semver.order(state.version, SECOND_SECRETS_SINCE) < 0)
-      throw new ToolError(
-        `${host} has dkv ${state.version}, which cannot change a secret or a certificate without failed logins`,
-        { hint: `Upgrade first: ${apply} --package dkv.deb` },
-      );
     if (isNew && services.some((it) => it.files.size > 0 || it.state.owed === "restart"))
       throw new ToolError(`${host} does not run what ${machine.path} has`, {
         hint: `First run: ${apply}`,

@@ -17,9 +17,6 @@ export interface MachineNode {
   readonly settingsFile: string;
 }
 
-/** The first version with the template and `machine-nodes`. */
-export const SETS_SINCE = "0.14.0";
-
 export const SINGLE_NODE: MachineNode = { number: 1, unit: "dkv", settingsFile: "dkv.conf" };
 
 export const nodeFileOf = (number: number) => `node-${number}.conf`;

@@ -1,7 +1,6 @@
 /** A gateway before two replica sets of one node each, with TLS between all of them. */
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import { writeFileSync } from "node:fs";
-import { join } from "node:path";
 import { peerTlsFlags, removeCertificates } from "../../support/certificates.ts";
 import { DkvCluster, type GatewayProcess, until } from "../../support/dkv-cluster.ts";
 import { freePort } from "../../support/ports.ts";
@@ -108,21 +107,4 @@ test("a gateway takes a new secret at SIGHUP, and does not start without the nod
   for (const each of cluster.nodes) await each.kill();
   for (const each of cluster.nodes) each.launch();
   await until("the cluster is back", async () => (await gateway.ask("DBSIZE")) === 2 * KEYS.length);
-});
-
-test("a gateway refuses to serve while an older node is there, and serves again after its upgrade", async () => {
-  const subscriber = await RawConnection.open(gateway.port);
-  await askValue(subscriber, "SUBSCRIBE", "news");
-  const old = cluster.prepare();
-  old.preload = join(import.meta.dirname, "../../support/earlier-version.ts");
-  old.launch();
-  await until("the gateway sees it", async () => (await gateway.readiness()).includes("0.12.0"));
-  expect(await nextValue(subscriber)).toBe("(closed)");
-  expect(await gateway.ask("GET", "key:0")).toContain("runs dkv 0.12.0, which has no gateways");
-  expect(gateway.output).toContain("closes its clients");
-  await old.stop();
-  old.preload = undefined;
-  old.launch();
-  await gateway.untilReady();
-  await until("it serves", async () => (await gateway.ask("GET", "key:0")) === "key:0");
 });

@@ -9,6 +9,7 @@ import { CLUSTER_PATH, USERS_PATH } from "../../../src/cluster/coordination/path
 import { withHolders } from "../../../src/cluster/users/held-users.ts";
 import { FENCE_MS, LEASE_MS } from "../../../src/cluster/users/user-lease.ts";
 import { writeUsers } from "../../../src/cluster/users/write-users.ts";
+import { withLaterRule } from "../../support/later-rule.ts";
 import { requestsOf } from "../node/coordinated-world.ts";
 import { idOf, UsersWorld } from "./users-world.ts";
 
@@ -93,6 +94,27 @@ describe("a cluster without users", () => {
       0,
       1,
     ]);
+  });
+
+  test("refuses a rule that a node does not know, also after the first user", () => {
+    using _ = withLaterRule("99.0.0");
+    const world = new UsersWorld(1, 0);
+    const set = (rules: string) =>
+      world.settled(
+        writeUsers(world.operator, { edit: () => new Map([["alice", `on ${rules}`]]), wallMs: 1 }),
+      );
+    world.register(2, "0.14.0");
+    const refusal = "runs dkv 0.14.0, which does not know the rule";
+    expect(() => set("+@all -trial")).toThrow(`${refusal} '-trial': upgrade it first`);
+    set("~-trial &+trial +@all -get +get|trial");
+    const { usersVersion } = world.document!;
+    for (const rules of ["-trial +get", "(-@all +trial|a)", '(-@all "+trial|a)")'])
+      expect(() => set(rules)).toThrow(refusal);
+    expect(world.document!.usersVersion).toBe(usersVersion);
+    world.forget(2);
+    world.register(2, "99.0.0");
+    set("+@all -trial");
+    expect(world.document!.users).toEqual([["alice", "on +@all -trial"]]);
   });
 
   test("gets a format with the first user that a change of the mode keeps", () => {

@@ -17,9 +17,8 @@ import { writePackage } from "./packages.ts";
 export const HOSTS = ["db1", "db2", "db3"];
 export const LATER_HOSTS = ["db4", "db5", "db6"];
 export const APP_HOSTS = ["app1", "app2"];
-export const OLD = "0.11.0";
-export const NEW = "0.13.0";
-export const WITH_SETS = "0.14.0";
+export const OLD = "0.14.0";
+export const NEW = "0.15.0";
 const WAIT_MS = 30_000;
 
 let scratch: string | undefined;

@@ -18,7 +18,7 @@ test("a gateway gets the nodes' users and renamed commands, and nothing of the b
 });
 
 test("an upgrade is refused while a gateway has users and the cluster has none", async () => {
-  const bench = await servingWithClients({ gateways: ["app1"] });
+  const bench = await servingWithClients({ gateways: ["app1"] }, OLD);
   const withUser = (text: string) => `${text}user ann on nopass +@read\n`;
   const upgrade = async (each: Bench) =>
     (await each.apply({ package: packageOf("0.15.0"), dryRun: true })).text;
@@ -104,9 +104,7 @@ test("no gateway comes beside a node, with another secret, or into a cluster of 
     const { exitCode, text } = await bench.apply(flags);
     expect([exitCode, text, bench.world.stops]).toEqual([2, expect.stringContaining(words), []]);
   };
-  await expectRefusal(await Bench.serving(OLD), { gateways: ["app1"] }, "no gateway can serve");
   const bench = await Bench.serving(NEW, { gateways: ["app1"] });
-  await expectRefusal(bench, { package: packageOf(OLD) }, "--drop-gateways app1");
   await expectRefusal(bench, { gateways: ["db1"] }, "both a node and a gateway");
   await expectRefusal(bench, { add: ["app1"] }, "both a node and a gateway");
   await expectRefusal(bench, { dropGateways: ["db1"] }, "db1 is no gateway");

@@ -9,6 +9,7 @@ import {
   storeFolder,
 } from "../../../src/tools/apply/folder/folder-store.ts";
 import { MATCH_FOLDER } from "../../../src/tools/apply/match-folder.ts";
+import { withLaterRule } from "../../support/later-rule.ts";
 import {
   Bench,
   HOSTS,
@@ -187,18 +188,35 @@ describe("cluster apply refuses", () => {
   });
 
   test("a package that cannot read the data of any one machine", async () => {
-    machine("db3").services["dkv"]!.data!.format = 10;
-    await expectRefusal({ package: packageOf("0.10.0") }, "format 10", "0.11.0 or later");
+    machine("db3").services["dkv"]!.data!.format = 13;
+    await expectRefusal({ package: packageOf(OLD) }, "format 13", "reads only up to 12");
+  });
+
+  test("a package that is too old", async () => {
+    await expectRefusal({ package: packageOf("0.13.0") }, "the package is dkv 0.13.0", "0.14.0");
+  });
+
+  test("machines that are too old, until all their nodes are stopped", async () => {
+    for (const host of HOSTS) machine(host).version = "0.11.0";
+    const upgrade = { package: packageOf(NEW) };
+    for (const host of HOSTS) {
+      await expectRefusal(upgrade, `${host} has dkv 0.11.0`, "Upgrade all nodes to 0.14.0 first");
+      machine(host).services["dkv"]!.activity = "stopped";
+    }
+    await expectRefusal({}, "db1 has dkv 0.11.0", "--package");
+    await expectEnd(bench.apply(upgrade), 0);
+    expect(HOSTS.map((host) => machine(host).version)).toEqual([NEW, NEW, NEW]);
   });
 
   test.each([
-    ["db3/secrets.conf", "user ann on >hunter2 +@all -FINALIZE", /db3\/secrets.conf:7: .*finalize/],
+    ["db3/secrets.conf", "user ann on >hunter2 +@all -TRIAL", /db3\/secrets.conf:7: .*trial/],
     ["db3/secrets.conf", "user ann on >hunter2 (+trial ~*)", /db3\/secrets.conf:7: .*trial/],
-    ["db3/users.acl", "user ann on >hunter2 +finalize", /db3\/users.acl:2: .*finalize/],
-    ["db3/dkv.conf", 'rename-command FINALIZE ""', /db3\/dkv.conf:\d+: .*finalize/],
+    ["db3/users.acl", "user ann on >hunter2 +trial", /db3\/users.acl:2: .*trial/],
+    ["db3/dkv.conf", 'rename-command TRIAL ""', /db3\/dkv.conf:\d+: .*trial/],
   ])("the way back while %s has: %s", async (file, line, message) => {
+    using _ = withLaterRule(NEW);
     bench.set("aclfile", "/etc/dkv/users.acl", ["db3"]);
-    fs.writeFileSync(join(bench.path, "db3/users.acl"), "# user old +finalize\n");
+    fs.writeFileSync(join(bench.path, "db3/users.acl"), "# user old +trial\n");
     bench.edit(file, (text) => `${text}${line}\n`);
     const text = await expectRefusal({ package: packageOf(OLD) }, `dkv ${OLD} does not`);
     expect(text).toMatch(message);
@@ -206,16 +224,14 @@ describe("cluster apply refuses", () => {
     await expectEnd(bench.apply({ dryRun: true }), 0);
   });
 
-  test("the way back while a stored user has a later rule, or a gateway outside the folder is connected", async () => {
+  test("the way back while a stored user has a later rule", async () => {
     const back = { package: packageOf(OLD) };
     bench.world.info = {
-      data_oldest_version: "0.12.0",
+      data_oldest_version: "0.14.1",
       data_oldest_version_for: "ACL rules for trial",
     };
     await expectRefusal(back, "ACL rules for trial", "ACL LIST");
-    await expectEnd(bench.apply({ package: packageOf("0.12.0"), dryRun: true }), 0);
-    bench.world.info = { data_oldest_version: OLD, cluster_gateways: "1" };
-    await expectRefusal(back, "1 gateway", "dkv cluster status");
+    await expectEnd(bench.apply({ package: packageOf("0.14.1"), dryRun: true }), 0);
   });
 
   test.each([
@@ -266,10 +282,10 @@ describe("cluster apply refuses", () => {
 
   test("to install a package if the format has risen while the operator read the plan", async () => {
     const site = siteWithDelay(() => {
-      for (const host of HOSTS) machine(host).services["dkv"]!.data!.format = 11;
+      for (const host of HOSTS) machine(host).services["dkv"]!.data!.format = 13;
     });
     for (const host of HOSTS) machine(host).services["dkv"]!.data!.format = 10;
-    await expectEnd(bench.run(MATCH_FOLDER, { package: packageOf(OLD) }, site), 1, "format 11");
+    await expectEnd(bench.run(MATCH_FOLDER, { package: packageOf(OLD) }, site), 1, "format 13");
     expect(HOSTS.map((host) => machine(host).version)).toEqual([NEW, NEW, NEW]);
   });
 

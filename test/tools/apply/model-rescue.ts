@@ -115,8 +115,8 @@ export function rescueOn(
   folder: MachineFolder,
   debian: DebianPackage | undefined,
 ) {
-  if (Bun.semver.order(debian?.version ?? machine.version ?? "0.0.0", "0.13.0") < 0)
-    throw new Error(`${machine.host} has no program with rescue-step`);
+  if ((debian?.version ?? machine.version) === undefined)
+    throw new Error(`${machine.host} has no program`);
   const service = serviceOn(machine, folder.service("node")!);
   const backupOf = (source?: BackupSource) => source?.place ?? folder.settings.get("backup-to")!;
   return {

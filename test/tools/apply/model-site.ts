@@ -214,7 +214,7 @@ function checkOf(world: World, without: string | undefined): CheckObstacle[] {
   ];
 }
 
-/** Its check knows nothing of ZooKeeper, as that of nodes before 0.12.0. */
+/** Its check knows nothing of ZooKeeper. */
 function clusterIn(world: World): Immediate<ClusterAccess> {
   const running = () =>
     processes(world, "node").filter(({ service }) => service.activity === "running");

@@ -5,7 +5,7 @@ import { readFolder } from "../../../src/tools/apply/folder/folder-store.ts";
 import type { ApplyFlags } from "../../../src/tools/apply/procedure.ts";
 import { withNewNames, withZookeeperPath } from "../../../src/tools/apply/rescue/folder-edits.ts";
 import { UNDO_FLUSH } from "../../../src/tools/apply/rescue/undo-flush.ts";
-import { Bench, HOSTS, NEW, OLD, packageOf, removeBenches } from "./bench.ts";
+import { Bench, HOSTS, NEW, packageOf, removeBenches } from "./bench.ts";
 import { bootAll, isServing, processes } from "./model.ts";
 import { ModelSite } from "./model-site.ts";
 import { BACKUP, dataOn, lose, loseName, servingSix, write } from "./rescue-scenarios.ts";
@@ -117,11 +117,6 @@ test("no rescue stops a running node of another cluster", async () => {
   staging.pass(1);
   const { exitCode, text } = await apply(staging, { restore: true, source: BACKUP });
   expect(exitCode, text).toBe(0);
-});
-
-test("--restore needs a dkv that can fetch beside the data", async () => {
-  const { text } = await (await Bench.serving(OLD)).apply({ restore: true });
-  expect(text).toContain("needs dkv 0.13.0 or later");
 });
 
 test("--from names the loss, and says whether the backup is newer than the survivor", async () => {

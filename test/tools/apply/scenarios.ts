@@ -3,7 +3,7 @@ import { expect } from "bun:test";
 import type { ApplyFlags, Procedure, RunFlags } from "../../../src/tools/apply/procedure.ts";
 import type { RotateFlags } from "../../../src/tools/rotate/rotation.ts";
 import { ROTATION_SCENARIOS } from "../rotate/scenarios.ts";
-import { Bench, HOSTS, LATER_HOSTS, NEW, OLD, packageOf, WITH_SETS } from "./bench.ts";
+import { Bench, HOSTS, LATER_HOSTS, NEW, OLD, packageOf } from "./bench.ts";
 import { GATEWAY_SCENARIOS } from "./gateway-scenarios.ts";
 import { emptyMachine, memberNodes, members } from "./model.ts";
 
@@ -90,13 +90,13 @@ export const SCENARIOS: readonly Scenario[] = [
       bench.world.mode = "sharded";
       return bench;
     },
-    occasion: (_, round) => ({ sets: 2 * round, package: packageOf(WITH_SETS) }),
+    occasion: (_, round) => ({ sets: 2 * round, package: packageOf(NEW) }),
     verify: ({ world }, round) =>
       expect([memberNodes(world).length, world.stops.length]).toEqual([6 * round, 6 * round - 3]),
   },
   {
     name: "changed settings of several sets",
-    prepare: () => Bench.serving(WITH_SETS, { sets: 2 }),
+    prepare: () => Bench.serving(NEW, { sets: 2 }),
     occasion(bench, round) {
       bench.set("maxclients", `${round}000`);
       return {};

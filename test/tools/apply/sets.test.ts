@@ -10,7 +10,7 @@ import type { ApplyFlags } from "../../../src/tools/apply/procedure.ts";
 import { type ClusterPicture, ClusterPoller } from "../../../src/tools/cluster/cluster-poller.ts";
 import { ToolError } from "../../../src/tools/tool-error.ts";
 import { rotate, rotation, servingWithClients } from "../rotate/scenarios.ts";
-import { Bench, HOSTS, LATER_HOSTS, NEW, packageOf, removeBenches, WITH_SETS } from "./bench.ts";
+import { Bench, HOSTS, LATER_HOSTS, NEW, packageOf, removeBenches } from "./bench.ts";
 import { idOf, isCurrent, loadedBy, memberNodes } from "./model.ts";
 import { ModelSite } from "./model-site.ts";
 import { BACKUP, lose, loseName } from "./rescue-scenarios.ts";
@@ -19,7 +19,7 @@ let serving: Bench;
 let bench: Bench;
 
 beforeAll(async () => {
-  serving = await Bench.serving(WITH_SETS, { sets: 2 });
+  serving = await Bench.serving(NEW, { sets: 2 });
   const nodes = memberNodes(serving.world);
   for (const { service } of nodes) service.data!.frame = 100;
   serving.world.backups[BACKUP] = [
@@ -32,7 +32,7 @@ beforeEach(() => {
 afterAll(removeBenches);
 
 async function apply(flags: Partial<ApplyFlags> = {}, exitCode = 0): Promise<string> {
-  const outcome = await bench.apply({ package: packageOf(WITH_SETS), ...flags });
+  const outcome = await bench.apply({ package: packageOf(NEW), ...flags });
   expect([outcome.exitCode, bench.world.violations], outcome.text).toEqual([exitCode, []]);
   return outcome.text;
 }
@@ -168,13 +168,6 @@ test.each([1, 2])("a folder that has lost node %d is refused", async (number) =>
   expect(await apply({}, 2)).toContain(`db3 has the node dkv@${number}`);
 });
 
-test("an older package is refused for several sets, and for redis-compatibility 8", async () => {
-  expect(await apply({ package: packageOf(NEW) }, 2)).toContain("cannot run several replica sets");
-  bench = Bench.afterInit();
-  bench.set("redis-compatibility", "8");
-  expect(await apply({ package: packageOf(NEW) }, 2)).toContain("Set 7.4");
-});
-
 test("--add gives new machines as many nodes", async () => {
   await apply({ add: LATER_HOSTS });
   await expectNodes([...HOSTS, ...LATER_HOSTS], 100);
@@ -245,7 +238,7 @@ test("--restore needs room for all sets of a disk", async () => {
 });
 
 test("a rotation does not begin while a second node has another secret in force", async () => {
-  bench = await servingWithClients({ sets: 2 }, WITH_SETS);
+  bench = await servingWithClients({ sets: 2 }, NEW);
   const node = bench.world.machines["db2"]!.services["dkv@2"]!.loaded!;
   node.files = {
     ...node.files,
@@ -323,7 +316,7 @@ test.each([
 });
 
 test("a rotation reaches each node without a restart", async () => {
-  bench = await servingWithClients({ sets: 2, gateways: ["app1"] }, WITH_SETS);
+  bench = await servingWithClients({ sets: 2, gateways: ["app1"] }, NEW);
   const [former] = loaded("cluster-secret");
   await rotate(bench, "secret");
   expect(loaded("cluster-secret")).not.toContain(former);

@@ -50,11 +50,12 @@ ar p "$last" data.tar.gz | tar -xz --no-overwrite-dir -C "$ROOT" && printf 'inst
   setpriv: `shift 3; exec "$@"`,
 };
 
-/** Stands for dkv 0.11.0, which has no `cluster check`. */
+/** Stands for a dkv whose `cluster check --local` refuses the directive "later". */
 const OLD_PROGRAM = `#!/bin/sh
-case $1 in /*) line=$(grep -n '^later' "$1" | cut -d: -f1); [ -z "$line" ] || place=$1:$line
-  printf 'FATAL\\nReading the configuration, at %s\\n>>> later\\nBad directive\\n' "\${place:-command line}" >&2; exit 1 ;;
-esac`;
+[ "$1" = cluster ] || exit 0
+line=$(grep -n '^later' "$4/dkv.conf" | cut -d: -f1)
+[ -n "$line" ] || { echo '{"findings":[]}'; exit; }
+printf '{"findings":[{"weight":"critical","title":"%s: Bad directive"}]}\\n' "$4/dkv.conf:$line"; exit 1`;
 
 class RootedSystem extends LocalSystem {
   override pathOf = (path: string) => join(root, path);
@@ -289,9 +290,9 @@ describe("a session", () => {
     expect(await roleAfter("start\nstart\n")).toBe("follower");
   });
 
-  test("has a package of 0.11.0 judge the settings, before it is installed", async () => {
+  test("has a package judge the settings, before it is installed", async () => {
     const debian = readPackage(
-      writePackage(join(root, "old.deb"), "0.11.0", { [PROGRAM]: OLD_PROGRAM }),
+      writePackage(join(root, "old.deb"), "0.14.0", { [PROGRAM]: OLD_PROGRAM }),
       new LocalSystem(),
     );
     const session = await open();
@@ -307,7 +308,7 @@ describe("a session", () => {
   });
 
   test("uploads a package whole if two calls need it at once", async () => {
-    const path = writePackage(join(root, "old.deb"), "0.11.0", { [PROGRAM]: OLD_PROGRAM });
+    const path = writePackage(join(root, "old.deb"), "0.14.0", { [PROGRAM]: OLD_PROGRAM });
     const debian = readPackage(path, new LocalSystem());
     const session = await open();
     const check = () => session.checkFiles(folderWith({ "dkv.conf": "port 1\n" }), debian);

@@ -8,7 +8,7 @@ import { withDirective } from "../../../src/tools/apply/folder/settings-text.ts"
 import type { ApplyFlags } from "../../../src/tools/apply/procedure.ts";
 import type { RotateFlags } from "../../../src/tools/rotate/rotation.ts";
 import { removeCertificates, TestAuthority } from "../../support/certificates.ts";
-import { Bench, HOSTS, LATER_HOSTS, NEW, OLD, packageOf, removeBenches } from "../apply/bench.ts";
+import { Bench, HOSTS, LATER_HOSTS, NEW, packageOf, removeBenches } from "../apply/bench.ts";
 import { emptyMachine } from "../apply/model.ts";
 import { hashOf } from "../apply/model-secrets.ts";
 import { KilledError, ModelSite } from "../apply/model-site.ts";
@@ -128,13 +128,11 @@ test(
   TEST_MS,
 );
 
-test("a rotation refuses nodes of 0.12.0, and apply refuses such a package until its end", async () => {
-  const old = await servingWithClients({ tls: true }, "0.12.0");
+test("a rotation refuses nodes that are too old", async () => {
+  const old = await servingWithClients({ tls: true });
+  old.world.machines["db2"]!.version = "0.13.0";
   for (const name of ["password", "secret", "backup-key", "certificates", "ca"])
-    await expectRefusal(old, name, "Upgrade first");
-  const bench = await servingWithClients();
-  await rotate(bench, "password");
-  expect((await bench.apply({ package: packageOf(OLD) })).text).toContain("cannot take part");
+    await expectRefusal(old, name, "db2 has dkv 0.13.0");
 });
 
 test("a rotation waits for --finish, and lets no other one begin", async () => {

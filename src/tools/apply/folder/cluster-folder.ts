@@ -27,7 +27,7 @@ export const RECORD_FILE = "state.json";
 
 /** Fields of later versions are kept. */
 const recordSchema = z.looseObject({
-  /** `beginning`: the first set-up has started. `begun`: the cluster has served. A folder of 0.12.0 or earlier has neither. */
+  /** `beginning`: the first set-up has started. `begun`: the cluster has served. Undefined: it is not known. */
   cluster: z.enum(["beginning", "begun"]).optional(),
   /** A rotation that has not ended, and the round that the folder has (rotate/rotation.ts). */
   rotation: z

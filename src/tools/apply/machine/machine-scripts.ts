@@ -63,8 +63,7 @@ apt-get -q -y -o DPkg::Lock::Timeout=300 -o APT::Install-Recommends="$recommends
 
 /**
  * PROGRAM PACKAGE (NAME BYTES)…, with the contents as input. With a PACKAGE, its program judges in place of PROGRAM.
- * Prints the folder, and then the verdict as JSON. A version without `--local` gets a last option that it refuses, so it
- * reads the file and never starts.
+ * Prints the folder, and then the verdict as JSON.
  */
 export const CHECK_FILES = `program=$1 package=$2; shift 2
 mkdir "$WORK/folder"; echo "$WORK/folder"
@@ -76,9 +75,7 @@ if [ -n "$package" ]; then
   chmod 700 "$program"
 fi
 "$program" --version >/dev/null
-if "$program" cluster --help | grep -q '^ *check '; then "$program" cluster check --local "$WORK/folder" --json || [ $? = 1 ]
-elif [ -e "$WORK/folder/dkv.conf" ]; then "$program" "$WORK/folder/dkv.conf" --only-check-the-file 2>&1 || :
-fi`;
+"$program" cluster check --local "$WORK/folder" --json || [ $? = 1 ]`;
 
 /** PATH. NFS may allow the user more than root, so the user tries first. */
 export const PREPARE_BACKUP = `${AS}; ${FAIL}

@@ -83,7 +83,7 @@ export interface MachineSession {
   observe(folder: MachineFolder): Promise<MachineState>;
   /** The same for one service, at less cost. */
   observeService(folder: MachineFolder, service: MachineService): Promise<ServiceState>;
-  /** Returns the findings of `cluster check --local` for the folder, by the program of `debian` or the installed one. A version before 0.12.0 judges only the directives. */
+  /** Returns the findings of `cluster check --local` for the folder, by the program of `debian` or the installed one. */
   checkFiles(folder: MachineFolder, debian?: DebianPackage): Promise<readonly MachineFinding[]>;
   /** Returns true if the place that `backup-to` names has a repository. REQUIRES: the package and the files are installed. */
   hasRepository(folder: MachineFolder): Promise<boolean>;

@@ -2,7 +2,7 @@
 import { basename, join } from "node:path";
 import { type Clock, dateAt } from "../../../base/clock.ts";
 import { PLACES, targetOf } from "../../setup/machine-files.ts";
-import { type MachineFinding, machineFinding } from "../../setup/machine-findings.ts";
+import type { MachineFinding } from "../../setup/machine-findings.ts";
 import { EXIT_FAILED, ToolError } from "../../tool-error.ts";
 import type { MachineFolder } from "../folder/cluster-folder.ts";
 import { FILE_BYTES_MAX, isLitter, normalized } from "../folder/folder-store.ts";
@@ -203,15 +203,8 @@ export class ShellSession implements MachineSession {
     const output = await this.#run(scripts.CHECK_FILES, args, { input, limitMs: CHECK_MS });
     const [draft = "", ...lines] = output.split("\n");
     const inFolder = (text: string) => text.replaceAll(draft, () => folder.path);
-    if (lines[0] === "{") {
-      const { findings } = JSON.parse(lines.join("\n")) as { findings: MachineFinding[] };
-      return findings.map((each) => ({ ...each, title: inFolder(each.title) }));
-    }
-    const [, place = "", line, reason] =
-      /configuration, at (.*)\n>>> (.*)\n(.*)/.exec(output) ?? [];
-    if (!place.startsWith(draft)) return [];
-    const advice = "This version of dkv does not take the line. Remove it, or install a later one.";
-    return [machineFinding("settings-refused", `${inFolder(place)}: ${line}: ${reason}`, advice)];
+    const { findings } = JSON.parse(lines.join("\n")) as { findings: MachineFinding[] };
+    return findings.map((each) => ({ ...each, title: inFolder(each.title) }));
   }
 
   async hasRepository({ settings }: MachineFolder): Promise<boolean> {

@@ -18,9 +18,6 @@ import { checkSteps, fileSteps, packageSteps, sessionOf, startStep } from "../ma
 import type { ProcedureContext, Step } from "../procedure.ts";
 import { idleServices, type PlacedService, waitStep, waitUntil } from "../waiting.ts";
 
-/** The first version with `cluster rescue-step`. */
-const RESCUE_SINCE = "0.13.0";
-
 export type Unfinished = NonNullable<FolderRecord["unfinished"]>;
 
 type Kind = MachineService["kind"];
@@ -66,21 +63,13 @@ export function hasEnsemble(
   return servers.length === 0 || 2 * counted.length > servers.length;
 }
 
-/** Until a step has installed the package, pass `before`: its program then runs from a copy. Throws ToolError if dkv is too old. */
+/** Until a step has installed the package, pass `before`: its program then runs from a copy. */
 export function rescueOf(
   context: ProcedureContext,
   machine: MachineFolder,
   when: "before" | "after" = "after",
 ): MachineRescue {
-  const { debian, site, states } = context;
-  const version = debian?.version ?? states.get(machine.host)!.version!;
-  if (Bun.semver.order(version, RESCUE_SINCE) < 0)
-    throw new ToolError(
-      `this needs dkv ${RESCUE_SINCE} or later, and ${machine.host} would have ${version}`,
-      {
-        hint: "Give a later one with --package. It reads the data and the backup of earlier versions.",
-      },
-    );
+  const { debian, site } = context;
   const isPending = when === "before" && changeOf(context, machine).needsPackage;
   return sessionOf(context, machine).rescue(machine, {
     debian: isPending ? debian : undefined,
