@@ -1,3 +1,4 @@
+/** Hides a node from the topology, for the tests of the mesh. */
 import { spyOn } from "bun:test";
 import { Topology } from "../../../src/cluster/topology.ts";
 
