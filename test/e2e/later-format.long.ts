@@ -85,7 +85,7 @@ describe.skipIf(MISSING !== "")("a log of a later format", () => {
       return !refusal.includes("to a replica");
     });
     expect(refusal).toContain("not a member");
-    expect([old.isRunning, formatOf(old)]).toEqual([true, 1]);
+    expect([old.isRunning, formatOf(old)]).toEqual([true, FORMAT_MAX]);
 
     await upgrade(old);
     await until("the upgraded node is the writer", async () => {
