@@ -62,28 +62,28 @@ export const REDIS8_FORMAT = 12;
 
 /** Returns the latest format that `version` of dkv reads. A text that is no version reads the first format only. */
 export function formatOfVersion(version: string, formats = FORMATS): number {
-  const row = formats.findLast(({ since }) => compareVersions(since, version) <= 0);
+  const row = formats.findLast(({ since }) => isAtLeast(version, since));
   return (row ?? formats[0]!).format;
 }
 
 /** Returns true if `version` of dkv answers a replica's question for the read index. */
 export function knowsReadIndex(version: string): boolean {
-  return compareVersions(version, "0.5.0") >= 0;
+  return isAtLeast(version, "0.5.0");
 }
 
 /** Returns true if `version` of dkv logs in at ZooKeeper by the cluster's secret. */
 export function knowsSecretLogin(version: string): boolean {
-  return compareVersions(version, "0.15.0") >= 0;
+  return isAtLeast(version, "0.15.0");
 }
 
 /** Returns true if a gateway of `version` admits no client that the nodes refuse. */
 export function knowsNodeRules(version: string): boolean {
-  return compareVersions(version, "0.15.0") >= 0;
+  return isAtLeast(version, "0.15.0");
 }
 
 /** Returns true if `version` of dkv understands the numbers of forwarded commands, and the questions about their outcome. */
 export function knowsReceipts(version: string): boolean {
-  return compareVersions(version, "0.13.0") >= 0;
+  return isAtLeast(version, "0.13.0");
 }
 
 /**
@@ -94,7 +94,7 @@ export const RULES_SINCE: readonly (readonly [since: string, pattern: RegExp])[]
 
 function rulesUnknownTo(version: string, text: string): { since: string; rule: string }[] {
   return RULES_SINCE.flatMap(([since, pattern]) => {
-    const rule = compareVersions(version, since) < 0 ? pattern.exec(text)?.[0] : undefined;
+    const rule = isAtLeast(version, since) ? undefined : pattern.exec(text)?.[0];
     return rule === undefined ? [] : { since, rule };
   });
 }
@@ -116,14 +116,8 @@ export function rowWithUsers(format: number, texts: Iterable<string>): FormatRow
   return row;
 }
 
-/** Compares major, minor and patch as numbers. A suffix such as "-rc.1" does not count. */
-export function compareVersions(left: string, right: string): number {
-  const others = numbersOf(right);
-  const differences = numbersOf(left).map((number, at) => number - others[at]!);
-  return differences.find((difference) => difference !== 0) ?? 0;
-}
-
-function numbersOf(version: string): number[] {
-  const found = /^(\d+)(?:\.(\d+))?(?:\.(\d+))?/.exec(version);
-  return [1, 2, 3].map((group) => Number(found?.[group] ?? 0));
+/** A suffix such as "-rc.1" does not count. A text that is no version is older than all. */
+export function isAtLeast(version: string, oldest: string): boolean {
+  const numbers = /^\d+(\.\d+){0,2}/.exec(version)?.[0];
+  return numbers !== undefined && Bun.semver.order(numbers, oldest) >= 0;
 }

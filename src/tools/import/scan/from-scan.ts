@@ -7,7 +7,7 @@
  */
 
 import { sleep } from "../../../base/clock.ts";
-import { compareVersions } from "../../../base/record/formats.ts";
+import { isAtLeast } from "../../../base/record/formats.ts";
 import type { ClientOptions, ServerAddress } from "../../client/resp-client.ts";
 import type { SourceServer } from "../../client/source-options.ts";
 import { ServerAway } from "../../remote/node-link.ts";
@@ -69,7 +69,7 @@ async function openFirst(addresses: readonly ServerAddress[], options: ClientOpt
 async function refuseLossyDumps({ nodes }: RemoteKeyspace): Promise<void> {
   for (const node of nodes) {
     const version = (await infoOf(node, "server")).get("dkv_version");
-    if (version !== undefined && compareVersions(version, "0.15.0") < 0)
+    if (version !== undefined && !isAtLeast(version, "0.15.0"))
       throw new ToolError(`${node.name} is dkv ${version}, whose DUMP drops parts of values`, {
         hint: "Upgrade it first, or import a file of dkv export.",
         exitCode: EXIT_FAILED,
