@@ -42,8 +42,3 @@ export function readValueFile(file: string): string {
 export function linesOf(text: string): string[] {
   return text.split(EVERY_LINE_END);
 }
-
-/** Returns the text in UTF-8. */
-export function utf8BytesOf(bytes: Buffer): Buffer {
-  return Buffer.from(decodeText(bytes));
-}

@@ -12,7 +12,7 @@ import {
   replacePrivateFile,
   statsOf,
 } from "../../../base/disk/private-files.ts";
-import { utf8BytesOf } from "../../../base/disk/text-file.ts";
+import { decodeText, isText, linesOf, NOT_TEXT } from "../../../base/disk/text-file.ts";
 import { ToolError } from "../../tool-error.ts";
 import { ClusterFolder, type FileSet, type FolderRecord, RECORD_FILE } from "./cluster-folder.ts";
 
@@ -31,18 +31,27 @@ const MACHINE_FILE = /\.conf$|^(zoo\.cfg|myid)$/;
 /** By path: base64, or null for a removed file. */
 type StoredEdit = Record<string, string | null>;
 
+const isTextFile = (name: string) => SETTINGS.test(name) || VALUE.test(name);
 export const isLitter = (name: string) => LITTER.test(name);
 
 /** Returns a text file as it is installed: without a byte order mark, and with LF after each line. A value also loses the spaces around it. */
 export function normalized(name: string, content: Buffer): Buffer {
-  if (!(SETTINGS.test(name) || VALUE.test(name)) || content.length === 0) return content;
-  const text = utf8BytesOf(content)
-    .toString("latin1")
-    .replace(/\r*\n|\r/g, "\n");
+  if (!isTextFile(name) || content.length === 0) return content;
+  const text = decodeText(content).replace(/\r*\n|\r/g, "\n");
   const bare = VALUE.test(name)
     ? text.replace(/[ \t]+$/gm, "").replace(/^[ \t\n]+|\n+$/g, "")
     : text;
-  return Buffer.from(bare.endsWith("\n") ? bare : `${bare}\n`, "latin1");
+  return Buffer.from(bare.endsWith("\n") ? bare : `${bare}\n`);
+}
+
+/** Returns a file of the operator's as it is installed. Throws ToolError if a line other than a comment is no text. */
+function readNormalized(directory: string, name: string): Buffer {
+  const path = join(directory, name);
+  const content = readPrivateFile(path);
+  const lines = isTextFile(name) ? linesOf(decodeText(content)) : [];
+  const index = lines.findIndex((line) => !isText(line) && !line.trim().startsWith("#"));
+  if (index >= 0) throw new ToolError(`${path}:${index + 1}: ${NOT_TEXT}`);
+  return normalized(name, content);
 }
 
 function explained<T>(action: () => T): T {
@@ -65,7 +74,7 @@ export function readMachineFiles(directory: string): FileSet {
       throw new ToolError(`${path} is not a file of settings: a plain name, and up to 1 MiB`, {
         hint: "Move it out of the machine's folder.",
       });
-    return [name, normalized(name, readPrivateFile(path))] as const;
+    return [name, readNormalized(directory, name)] as const;
   };
   return explained(() => new Map(namesIn(directory).map(read)));
 }
@@ -76,7 +85,7 @@ function readStored(path: string): Map<string, Buffer> {
     const inner = join(path, name);
     const stats = statsOf(inner);
     if (stats?.isFile() && stats.size <= FILE_BYTES_MAX)
-      files.set(name, normalized(name, readPrivateFile(inner)));
+      files.set(name, readNormalized(path, name));
     if (!stats?.isDirectory() || !namesIn(inner).some((each) => MACHINE_FILE.test(each))) continue;
     for (const [file, content] of readMachineFiles(inner)) files.set(`${name}/${file}`, content);
   }
