@@ -144,7 +144,8 @@ export async function runProcedure<Flags extends RunFlags>(
   requireNoRescue(procedure, storedFolder);
   let folder = procedure.target?.(storedFolder, flags, site) ?? storedFolder;
   if (folder !== storedFolder) await checkFolder(folder, site);
-  const debian = flags.package === undefined ? undefined : readPackage(flags.package, site.system);
+  const debian =
+    flags.package === undefined ? undefined : await readPackage(flags.package, site.system);
   const sessions = new Map<string, MachineSession>();
   const cluster = site.openCluster(folder);
   try {

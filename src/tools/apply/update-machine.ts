@@ -37,7 +37,7 @@ export async function updateMachine(
     throw new ToolError(`the folder is for ${host}, which does not lead to this machine`, {
       hint: "Take this machine's folder, or correct DNS. Behind NAT, add --no-address-check.",
     });
-  const debian = flags.package === undefined ? undefined : readPackage(flags.package, system);
+  const debian = flags.package === undefined ? undefined : await readPackage(flags.package, system);
   const session = await site.openSession(machine.host);
   try {
     const context = {

@@ -291,7 +291,7 @@ describe("a session", () => {
   });
 
   test("has a package judge the settings, before it is installed", async () => {
-    const debian = readPackage(
+    const debian = await readPackage(
       writePackage(join(root, "old.deb"), "0.14.0", { [PROGRAM]: OLD_PROGRAM }),
       new LocalSystem(),
     );
@@ -309,7 +309,7 @@ describe("a session", () => {
 
   test("uploads a package whole if two calls need it at once", async () => {
     const path = writePackage(join(root, "old.deb"), "0.14.0", { [PROGRAM]: OLD_PROGRAM });
-    const debian = readPackage(path, new LocalSystem());
+    const debian = await readPackage(path, new LocalSystem());
     const session = await open();
     const check = () => session.checkFiles(folderWith({ "dkv.conf": "port 1\n" }), debian);
     expect(await Promise.all([check(), check()])).toEqual([[], []]);

@@ -5,7 +5,6 @@ import { ToolError } from "../../tool-error.ts";
 
 const AR_MAGIC = "!<arch>\n";
 const AR_HEAD_BYTES = 60;
-const TAR_BLOCK_BYTES = 512;
 
 export interface DebianPackage {
   readonly version: string;
@@ -31,43 +30,33 @@ function arMembers(archive: Buffer): [name: string, content: Buffer][] {
   return members;
 }
 
-function unpacked(name: string, content: Buffer): Buffer {
+function unpacked(name: string, content: Buffer): Uint8Array {
   const bytes = content as Buffer<ArrayBuffer>;
   if (name.endsWith(".tar")) return content;
   if (name.endsWith(".zst")) return Bun.zstdDecompressSync(bytes);
   if (!name.endsWith(".gz")) throw new Error(`its ${name} is packed neither by gzip nor by zstd`);
-  const plain = Bun.gunzipSync(bytes);
-  return Buffer.from(plain.buffer, plain.byteOffset, plain.length);
+  return Bun.gunzipSync(bytes);
 }
 
 /** Returns the regular files by their absolute paths. */
-function tarFiles(members: readonly [string, Buffer][], stem: string): Map<string, Buffer> {
+async function tarFiles(members: readonly [string, Buffer][], stem: string) {
   const member = members.find(([name]) => name.startsWith(stem));
   if (member === undefined) throw new Error(`it has no ${stem}`);
-  const tar = unpacked(...member);
   const files = new Map<string, Buffer>();
-  for (let at = 0; at < tar.length && tar[at] !== 0;) {
-    const field = (from: number, to: number) =>
-      tar.toString("latin1", at + from, at + to).split("\0")[0]!;
-    const bytes = Number.parseInt(field(124, 136), 8);
-    if (!(bytes >= 0)) throw new Error(`its ${stem} is damaged`);
-    const start = at + TAR_BLOCK_BYTES;
-    if (field(156, 157) === "0")
-      files.set(field(0, 100).replace(/^\.?\/?/, "/"), tar.subarray(start, start + bytes));
-    at = start + Math.ceil(bytes / TAR_BLOCK_BYTES) * TAR_BLOCK_BYTES;
-  }
+  for (const [name, file] of await new Bun.Archive(unpacked(...member)).files())
+    files.set(name.replace(/^\.?\/?/, "/"), Buffer.from(await file.arrayBuffer()));
   return files;
 }
 
 /** Throws ToolError. */
-export function readPackage(path: string, system: LocalSystem): DebianPackage {
+export async function readPackage(path: string, system: LocalSystem): Promise<DebianPackage> {
   try {
     const content = system.read(path);
     const members = arMembers(content);
-    const control = `${tarFiles(members, "control.tar").get("/control") ?? ""}`;
+    const control = `${(await tarFiles(members, "control.tar")).get("/control") ?? ""}`;
     const field = (name: string) => new RegExp(`^${name}: *(\\S+)`, "m").exec(control)?.[1] ?? "";
     if (field("Package") !== "dkv") throw new Error(`it is the package '${field("Package")}'`);
-    const files = [...tarFiles(members, "data.tar")];
+    const files = [...(await tarFiles(members, "data.tar"))];
     return {
       version: field("Version"),
       architecture: field("Architecture"),
