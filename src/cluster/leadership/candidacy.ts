@@ -50,7 +50,7 @@ const TROUBLES: Record<Trouble, { readonly probationMs: number; readonly refusal
   "lossy links": { probationMs: PROBATION_MS, refusal: LOSSY_LINKS },
 };
 
-export type Handover = {
+export type HandoverCause = {
   /** Called before the handover begins, if it does. */
   onBegin?(successor: string): void;
 } & (
@@ -140,18 +140,13 @@ export class Candidacy {
     if (had !== this.has(trouble)) this.#options.onPriority();
   }
 
-  /** Notes corruption that is found between two looks at the disk. */
-  setSick(isSick: boolean): void {
-    this.report("corrupt disk", isSick);
-  }
-
   /** Returns true while the trouble holds, and during its probation. */
   has(trouble: Trouble): boolean {
     return this.#troubles.has(trouble);
   }
 
   /** Begins a handover if this node serves, a member can take the role at once, and no such handover has just failed. */
-  handOver(handover: Handover): void {
+  handOver(handover: HandoverCause): void {
     const { clock, logger } = this.#options;
     const member = this.#term?.member;
     const spreading = handover.reason === "spreading" ? handover : undefined;
@@ -243,7 +238,7 @@ export class Candidacy {
   }
 
   /** `ready`: the members that could take over at once, the best first. */
-  #choose(handover: Handover, ready: readonly string[]): string | undefined {
+  #choose(handover: HandoverCause, ready: readonly string[]): string | undefined {
     switch (handover.reason) {
       case "full disk":
         return ready.find((id) => handover.among.includes(id));

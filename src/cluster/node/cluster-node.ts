@@ -300,7 +300,7 @@ export class ClusterNode {
       clock,
       scrubbedFiles: options.store.scrubbedFiles && {
         ...options.store.scrubbedFiles,
-        MEMBER: () => joined.file.mend(options.events.onFatal),
+        MEMBER: () => joined.file.repair(options.events.onFatal),
       },
       random: joined.storeRandom,
       segmentBytes: joined.segmentBytes,
@@ -659,7 +659,7 @@ export class ClusterNode {
       onUnfit: (epoch) => this.candidacy.beginTerm(this.#member!, epoch),
       onFollow: () => {
         // A copy may inherit lost keys. Its writer would hand over to this node before the next look at the disk.
-        if (this.store.housekeeping.health.hasLostKeys) this.candidacy.setSick(true);
+        if (this.store.housekeeping.health.hasLostKeys) this.candidacy.report("corrupt disk", true);
         events.onFollow();
       },
       onPause: () => {

@@ -158,7 +158,7 @@ export class MemberFile {
   }
 
   /** Returns true if the file is damaged, and is being written again. */
-  mend(onError: (error: Error) => void): boolean {
+  repair(onError: (error: Error) => void): boolean {
     const read = () => MemberFile.open(this.#fileSystem, this.#directory);
     if (!isDamagedFile(this.#fileSystem, this.#path, read)) return false;
     this.#replace(this.#state).catch(onError);

@@ -3,7 +3,7 @@ import { expect, mock, test } from "bun:test";
 import { createLogger } from "../../../src/base/logger.ts";
 import type { LayoutNode } from "../../../src/base/placement/failure-domains.ts";
 import { CurrentTopology } from "../../../src/cluster/current-topology.ts";
-import { Candidacy, type Handover } from "../../../src/cluster/leadership/candidacy.ts";
+import { Candidacy, type HandoverCause } from "../../../src/cluster/leadership/candidacy.ts";
 import type { SetState } from "../../../src/cluster/replication/document-register.ts";
 import type { MemberStatus } from "../../../src/cluster/replication/member-status.ts";
 import { Topology } from "../../../src/cluster/topology.ts";
@@ -161,7 +161,7 @@ test("a node announces 0 until the last of its troubles has ended", () => {
   expect(candidacy.priority).toBe(0);
 });
 
-test.each<[Handover, Partial<LayoutNode>, string[]]>([
+test.each<[HandoverCause, Partial<LayoutNode>, string[]]>([
   [{ reason: "corrupt disk" }, {}, ["b"]],
   [{ reason: "corrupt disk" }, { isPresent: false }, ["c"]],
   [{ reason: "full disk", among: ["c", "b"] }, {}, ["b"]],

@@ -240,7 +240,7 @@ export class Stage {
   handOver(writer: ClusterServer, successor: ClusterServer): void {
     const { lastIndex } = writer.member!;
     this.until(() => successor.member!.commitIndex >= lastIndex, "the successor follows");
-    writer.member!.handOver(successor.identity.nodeId);
+    void writer.node.handOver(successor.identity.nodeId);
     this.until(() => isServing(successor), `${successor.name} takes over`);
   }
 }
