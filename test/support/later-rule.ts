@@ -1,3 +1,4 @@
+/** Lets a test treat an ACL rule as one that a later release has added. */
 import { RULES_SINCE } from "../../src/base/record/formats.ts";
 
 /** Pretends that the ACL rules for TRIAL are new in dkv `since`, until the result is disposed of. */

@@ -55,7 +55,7 @@ test.each([9, 11])(
     };
     const kept = new KeptIdentity(fileSystem, "/data", identity);
     kept.raiseFormat(12);
-    expect([kept.mend(), fileSystem.list("/data")]).toEqual([false, ["IDENTITY"]]);
+    expect([kept.repair(), fileSystem.list("/data")]).toEqual([false, ["IDENTITY"]]);
 
     const raised = { ...identity, format: 12 };
     const disk = new CrashStates(fileSystem);
