@@ -64,6 +64,7 @@ describe.skipIf(MISSING !== "")("a log of a later format", () => {
     const isNamed = async () =>
       /cluster_nodes_to_upgrade:\w{40}@/.test(await textOf(writer, "CLUSTER", "INFO"));
     await until("the spare is known", isNamed);
+    await until("the spare answers", async () => (await old.ask("CLUSTER", "MYID")) !== undefined);
     const id = await old.ask("CLUSTER", "MYID");
     expect(await textOf(writer, "SET", "key", "later")).toContain(
       `runs dkv ${DKV_VERSION}, which has no later values: upgrade it first (node ${id} at 127.0.0.1:${old.port})`,
