@@ -15,7 +15,6 @@ import type { ServerContext } from "../execution/handler.ts";
 import { askNode, type RoutedNode } from "../routing/forward-unit.ts";
 import { isSameOwner } from "../routing/lost-owners.ts";
 import { decodeNumber, encodeNumber } from "../routing/once/outcome-messages.ts";
-import { takesQuestions } from "../routing/once/receipt-watermarks.ts";
 import { endOfEpoch } from "./peers/outcome-search.ts";
 import type { Session } from "./session/session.ts";
 
@@ -91,7 +90,7 @@ export class OwnDoubts {
     const { node } = this.#parts;
     const set = node.topology.value.sets.find(({ id }) => id === this.#setId);
     if (set === undefined || set.epoch <= epoch || isSameOwner(inquiry.asked, set)) return;
-    if (!takesQuestions(set.writer) || set.writer.id === node.id) return;
+    if (set.writer === undefined || set.writer.id === node.id) return;
     inquiry.asked = set;
     askNode(node.forwarder, set.writer, {
       slot: 0,

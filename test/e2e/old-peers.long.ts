@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { Redis } from "ioredis";
 import { WRITTEN_FORMAT } from "../../src/base/record/formats.ts";
 import { type ClusterProcess, DkvCluster, until } from "../support/dkv-cluster.ts";
+import { runTool } from "../support/tool.ts";
 import { whyNoZookeeper } from "../support/zookeeper.ts";
 
 const MISSING = whyNoZookeeper();
@@ -61,6 +62,13 @@ describe.skipIf(MISSING !== "")("a cluster of dkv 0.11.0", () => {
     expect([fileOf(node, "IDENTITY"), fileOf(node, "MEMBER")]).toEqual(before);
     launch(node, EARLIER);
     await untilReads(node, "old");
+  });
+
+  test("is refused by cluster recover", async () => {
+    const zookeeper = `127.0.0.1:${cluster.zookeeper.servers[0]!.clientPort}/dkv`;
+    const words = ["cluster", "recover", "--zookeeper", zookeeper, "--dry-run"];
+    const { stderr } = await runTool([...words, "-p", `${cluster.nodes[0]!.port}`]);
+    expect(stderr).toContain("runs dkv 0.11.0, and this version works only with 0.14.0 or later");
   });
 
   test("opens after all nodes were killed, though one is not upgraded yet", async () => {

@@ -23,7 +23,6 @@ import type {
   ReplicationStatus,
 } from "../../src/cluster/replication-status.ts";
 import { Topology, type TopologyNode, type TopologySet } from "../../src/cluster/topology.ts";
-import { DKV_VERSION } from "../../src/commands/shared/version.ts";
 import { Config } from "../../src/config/config.ts";
 import type { Client } from "../../src/execution/client.ts";
 import type { LinkDescription, MoveControl } from "../../src/execution/cluster-context.ts";
@@ -304,9 +303,6 @@ export class StaticCluster {
   readonly links: ClusterLinks;
   /** Slots that are on the move: nobody answers for them. */
   readonly heldSlots = new Set<number>();
-  /** Nodes with `oldVersion`. Shown with the next change. */
-  readonly oldNodes = new Set<string>();
-  oldVersion = "0.1.0";
   /** Nodes that no other one has a link to. */
   readonly unlinked = new Set<string>();
   /** What CLUSTER FAILOVER TAKEOVER answers; undefined: OK. */
@@ -329,11 +325,8 @@ export class StaticCluster {
   readonly #writers: number[];
   readonly #epochs: number[];
   #version = 1;
-  /** Whether the topology shows the nodes' version. */
-  readonly #isVersioned: boolean;
 
   private constructor(options: StaticClusterOptions) {
-    this.#isVersioned = options.readIndexOf !== undefined;
     this.links = options.links ?? new MemoryLinks();
     const count = options.sets.length;
     const ownerOf = options.ownerOf ?? ((slot: number) => Math.floor((slot * count) / SLOT_COUNT));
@@ -435,8 +428,6 @@ export class StaticCluster {
           peerPort: port + 10_000,
           hostname: "",
           health: "online",
-          ...(this.#isVersioned ? { version: DKV_VERSION } : {}),
-          ...(this.oldNodes.has(id) ? { version: this.oldVersion } : {}),
         }),
       );
       const slots: { start: number; end: number }[] = [];

@@ -66,11 +66,6 @@ export function formatOfVersion(version: string, formats = FORMATS): number {
   return (row ?? formats[0]!).format;
 }
 
-/** Returns true if `version` of dkv answers a replica's question for the read index. */
-export function knowsReadIndex(version: string): boolean {
-  return isAtLeast(version, "0.5.0");
-}
-
 /** Returns true if `version` of dkv logs in at ZooKeeper by the cluster's secret. */
 export function knowsSecretLogin(version: string): boolean {
   return isAtLeast(version, "0.15.0");
@@ -79,11 +74,6 @@ export function knowsSecretLogin(version: string): boolean {
 /** Returns true if a gateway of `version` admits no client that the nodes refuse. */
 export function knowsNodeRules(version: string): boolean {
   return isAtLeast(version, "0.15.0");
-}
-
-/** Returns true if `version` of dkv understands the numbers of forwarded commands, and the questions about their outcome. */
-export function knowsReceipts(version: string): boolean {
-  return isAtLeast(version, "0.13.0");
 }
 
 /**

@@ -15,12 +15,7 @@ import { askNode, type ForwardOutcome, type ForwardUnit } from "../forward-unit.
 import { LaneUnit } from "../lane.ts";
 import { isSameOwner } from "../lost-owners.ts";
 import { decodeAnswer, encodeQuestion, QUESTION_NUMBERS_MAX } from "./outcome-messages.ts";
-import {
-  type FloorParts,
-  type ReceiptTerms,
-  ReceiptWatermarks,
-  takesQuestions,
-} from "./receipt-watermarks.ts";
+import { type FloorParts, type ReceiptTerms, ReceiptWatermarks } from "./receipt-watermarks.ts";
 
 const RETRY_MS = 100;
 /** A deposed writer that runs has refused its units by then. A silent one would keep them until its link ends, after 5 s. */
@@ -135,10 +130,7 @@ export class Doubts {
     const nowMs = clock.monotonicMs();
     for (const [key, inquiry] of [...this.#inquiries]) {
       const set = topology.value.sets.find(({ id }) => id === inquiry.terms.setId);
-      const isHopeless =
-        this.#isStopped ||
-        set === undefined ||
-        (set.writer !== undefined && !takesQuestions(set.writer));
+      const isHopeless = this.#isStopped || set === undefined;
       for (const doubt of inquiry.doubts) {
         if (!isHopeless && doubt.deadlineMs > nowMs) break;
         settle(inquiry, doubt, false);

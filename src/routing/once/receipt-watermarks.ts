@@ -6,9 +6,8 @@
  * A floor counts only in its epoch: after a TAKEOVER the next epoch may begin below it.
  */
 import type { Clock, Timer } from "../../base/clock.ts";
-import { knowsReceipts } from "../../base/record/formats.ts";
 import type { CurrentTopology } from "../../cluster/current-topology.ts";
-import type { TopologyNode, TopologySet } from "../../cluster/topology.ts";
+import type { TopologySet } from "../../cluster/topology.ts";
 import { askNode, type Forwarder } from "../forward-unit.ts";
 import { decodeFloor, type ToldFloor } from "./outcome-messages.ts";
 
@@ -44,11 +43,6 @@ interface SetFloor {
   termsFor: TopologySet | undefined;
 }
 
-/** Returns true if the node understands numbered units, and the questions about them. */
-export function takesQuestions(node: TopologyNode | undefined): node is TopologyNode {
-  return node !== undefined && (node.version === undefined || knowsReceipts(node.version));
-}
-
 export class ReceiptWatermarks {
   readonly #parts: FloorParts;
   /** By set id. */
@@ -80,7 +74,7 @@ export class ReceiptWatermarks {
   }
 
   #makeTerms({ id, epoch, writer }: TopologySet, { told }: SetFloor): ReceiptTerms | undefined {
-    if (!takesQuestions(writer)) return undefined;
+    if (writer === undefined) return undefined;
     const { sender } = this.#parts;
     // The writer may have been elected again while this node is cut off from the coordinator.
     if (told?.writerId !== writer.id || told.epoch < epoch)
@@ -123,7 +117,7 @@ export class ReceiptWatermarks {
   #ask({ writer, slots }: TopologySet, floor: SetFloor): void {
     const { clock, forwarder } = this.#parts;
     floor.askedMs = clock.monotonicMs();
-    if (floor.isAsked || !takesQuestions(writer)) return;
+    if (floor.isAsked || writer === undefined) return;
     floor.isAsked = true;
     askNode(forwarder, writer, {
       slot: 0,

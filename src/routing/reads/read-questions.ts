@@ -7,7 +7,6 @@
  * Reads join only the open question. The answer to one that has left may be older than a write that was answered before they came.
  */
 import type { Clock, Timer } from "../../base/clock.ts";
-import { knowsReadIndex } from "../../base/record/formats.ts";
 import type { ReadIndexPort } from "../../cluster/member/read-index-port.ts";
 import type { ReadIndexReply } from "../../cluster/replication/message.ts";
 import type { Topology, TopologyNode } from "../../cluster/topology.ts";
@@ -73,8 +72,6 @@ export class ReadQuestions {
   /** An index that was not applied in time. Until it is, reads go to the writer without a question. */
   #missedIndex = 0;
   #writer: TopologyNode | undefined = undefined;
-  /** Whether the set's writer has a version that would close the link at a question. */
-  isWriterOld = false;
 
   constructor(parts: ReadQuestionsParts) {
     this.#parts = parts;
@@ -86,7 +83,7 @@ export class ReadQuestions {
   /** Whether a question has a chance to be confirmed. */
   get isPromising(): boolean {
     const { node, appliedIndex } = this.#parts;
-    if (this.#writer === undefined || this.isWriterOld) return false;
+    if (this.#writer === undefined) return false;
     return (
       this.#open !== undefined ||
       (node.replication.hearsWriter && appliedIndex() >= this.#missedIndex)
@@ -118,7 +115,6 @@ export class ReadQuestions {
       this.#end("failed", () => true);
     }
     this.#writer = writer?.id === id ? undefined : writer;
-    this.isWriterOld = writer !== undefined && !knowsReadIndex(writer.version ?? "");
   }
 
   readonly #ask = (): void => {
@@ -126,7 +122,7 @@ export class ReadQuestions {
     if (question === undefined || this.#asked.length >= ASKED_MAX) return;
     this.#open = undefined;
     question.topology = this.#parts.node.topology.value;
-    if (this.#writer === undefined || this.isWriterOld) {
+    if (this.#writer === undefined) {
       question.end("failed");
       return;
     }

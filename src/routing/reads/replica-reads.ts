@@ -167,8 +167,7 @@ export class ReplicaReads {
   routeUnbound(client: RoutedClient, isHeld: boolean): Route | undefined {
     const questions = this.#questions;
     if (this.#ownSet === undefined || client.routing?.isPeer === true) return undefined;
-    if (questions === undefined || questions.isWriterOld || this.#modeOf(client, true) === "stale")
-      return this.stale;
+    if (questions === undefined || this.#modeOf(client, true) === "stale") return this.stale;
     const confirmation = this.#confirmationOf(client);
     if (confirmation?.question.state === "confirmed") {
       client.routing!.heldSinceMs = 0;
@@ -184,7 +183,7 @@ export class ReplicaReads {
     const set = this.#ownSet;
     if (set === undefined || set !== this.#node.topology.value.ownerOf(slot)) return false;
     if (!hasChosenReplica(client)) return false;
-    if (this.#modeOf(client) === "stale" || this.#questions?.isWriterOld === true)
+    if (this.#modeOf(client) === "stale")
       return this.#node.replication.hearsWriter || this.#servesUnheard;
     const { question, inputEnd = 0 } = client.routing!.confirmation ?? {};
     if (question?.state !== "confirmed" || client.parsedEnd > inputEnd) return false;

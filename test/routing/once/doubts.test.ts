@@ -269,13 +269,3 @@ test("a write whose frames are deleted stays in doubt, and is counted", async ()
   expect(counts().unknownWrites).toBe(unknownWrites + 1);
   expect(await ask(direct, "GET n")).toEqual([bulk("1")]);
 });
-
-test("a writer of an earlier version gets no numbers, and its lost replies stay in doubt", async () => {
-  cluster.oldVersion = "0.12.0";
-  cluster.oldNodes.add(writer.id);
-  cluster.tellAll();
-  const { questionCount } = links;
-  links.modes.set(writer.id, "lose-reply");
-  expect(await ask(client, "INCR n")).toEqual([`${UNKNOWN_REPLY}`]);
-  expect(links.questionCount).toBe(questionCount);
-});

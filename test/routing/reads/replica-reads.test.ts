@@ -96,7 +96,6 @@ describe.each(["plain", "sharded"] as const)("a replica of a %s cluster", (mode)
   });
   beforeEach(async () => {
     fixture.renew();
-    fixture.cluster.oldNodes.clear();
     Object.assign(writer().authority, { isServing: true, isLeaseValid: true });
     key = fixture.here;
     get = `GET ${key}`;
@@ -364,15 +363,6 @@ describe.each(["plain", "sharded"] as const)("a replica of a %s cluster", (mode)
     await wire.deliver();
     context.loading = undefined;
     expect(wire.sent[0]!.message).toMatchObject({ isConfirmed: false });
-  });
-
-  test("never asks a writer of an older version", async () => {
-    fixture.cluster.oldNodes.add(writer().id);
-    fixture.cluster.tellAll();
-    const client = await reader();
-    send(client, get);
-    expect(await nextValue(client)).toBe(THERE);
-    expect(wire.sent).toEqual([]);
   });
 
   test("serves stale reads by CLIENT READS STALE, until RESET", async () => {

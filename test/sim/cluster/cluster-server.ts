@@ -11,7 +11,6 @@ import { NodeUsers } from "../../../src/app/node/stored-users.ts";
 import type { Archiver } from "../../../src/backup/archiver/archiver.ts";
 import type { Logger } from "../../../src/base/logger.ts";
 import { MemoryAccount } from "../../../src/base/memory/memory-account.ts";
-import { knowsReadIndex } from "../../../src/base/record/formats.ts";
 import type { SlotHash } from "../../../src/base/slots/slot.ts";
 import type { ReplicaSetDocument } from "../../../src/cluster/coordination/documents.ts";
 import { MemoryCoordinator } from "../../../src/cluster/coordination/memory-coordinator.ts";
@@ -299,7 +298,6 @@ export class ClusterServer {
       ...(Math.floor(forwardMs) % 4 === 0 ? CUTS_OFTEN : {}),
     });
     const port = new SimPeerPort(life, nodeId, (peers) => this.#transport.setPeers(peers));
-    port.knowsReadIndex = knowsReadIndex(this.#options.version);
     this.#port = port;
     return port;
   }

@@ -16,8 +16,6 @@ export class SimPeerPort implements PeerPort, TrialPort {
   readonly #nodeId: string;
   readonly #onPeers: (peers: ReadonlyMap<string, Address>) => void;
   #addresses: ReadonlyMap<string, Address> = new Map();
-  /** False for a node of an older version, which would close the link at such a message. */
-  knowsReadIndex = true;
   receiver: TrialReceiver | undefined = undefined;
 
   /** `onPeers`: others have links to the same nodes. */
@@ -47,8 +45,6 @@ export class SimPeerPort implements PeerPort, TrialPort {
       }
       const message = decodeMessage(bytes);
       if (message === undefined) throw new Error("a message that cannot be read");
-      if (message.type === "read-index" && !this.knowsReadIndex)
-        throw new Error("an older node is asked for its read index");
       receiver.receive(from, message, frames);
     });
   }
