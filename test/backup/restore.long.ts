@@ -9,6 +9,7 @@ import { until } from "../support/dkv-cluster.ts";
 import { DKV } from "../support/dkv-program.ts";
 import { runDkv } from "../support/managed-dkv.ts";
 import { askEach, RawConnection } from "../support/raw-connection.ts";
+import { AS_REDIS_70 } from "../support/server-process.ts";
 import { randomLoad, SEED } from "./restore-scene.ts";
 
 const TEST_MS_MAX = 900_000;
@@ -59,7 +60,15 @@ test.skipIf(!HAS_REDIS)(
   async () => {
     const random = new SimRandom(SEED);
     const backup = scene.path("backup");
-    const flags = ["--backup-to", backup, "--backup-interval", "100ms", "--appendfsync", "no"];
+    const flags = [
+      "--backup-to",
+      backup,
+      "--backup-interval",
+      "100ms",
+      "--appendfsync",
+      "no",
+      ...AS_REDIS_70,
+    ];
     const redis = await scene.redis("redis-server");
     let server = await scene.dkv("original", ...flags);
     await save(server.port);
