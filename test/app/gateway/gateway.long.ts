@@ -135,7 +135,7 @@ test("CONFIG SET at a gateway reaches the nodes and the other gateway, and keysp
   const subscriber = await connect(second);
   await askValue(subscriber, "SUBSCRIBE", "__keyevent@0__:set");
   await first.pipeline([
-    ["CONFIG", "SET", "notify-keyspace-events", "E$", "save", ""],
+    ["CONFIG", "SET", "notify-keyspace-events", "E$", "activerehashing", "yes"],
     ["SET", "noticed", "1"],
   ]);
   expect(await nextValue(subscriber)).toEqual(["message", "__keyevent@0__:set", "noticed"]);
