@@ -41,7 +41,7 @@ export const GATEWAY_SCENARIOS: readonly Scenario[] = [
   {
     name: "an upgrade with gateways",
     prepare: serving,
-    occasion: (_, round) => ({ package: packageOf(`0.13.${round}`) }),
+    occasion: (_, round) => ({ package: packageOf(`0.15.${round}`) }),
     verify: ({ world }) =>
       expect(world.stops.slice(-2)).toEqual(["app1 dkv-gateway", "app2 dkv-gateway"]),
   },
