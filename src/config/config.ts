@@ -5,9 +5,9 @@
  * Invariant: every directive of the catalogue has a value, whether it was given or not.
  */
 
-import { existsSync, statSync } from "node:fs";
+import { existsSync, readFileSync, statSync } from "node:fs";
 import { resolve } from "node:path";
-import { readTextFile } from "../base/disk/text-file.ts";
+import { isText } from "../base/disk/text-file.ts";
 import { StartupError } from "../base/errors.ts";
 import { matchesGlob } from "../base/text/glob.ts";
 import {
@@ -47,7 +47,7 @@ import {
 } from "./module-directives.ts";
 import { quoteArgument } from "./quoting.ts";
 import { type RenamedCommand, readRenames } from "./renamed-commands.ts";
-import { type Change, replaceFile, rewriteText } from "./rewrite.ts";
+import { type Change, replaceFile, rewriteContent } from "./rewrite.ts";
 import {
   type Assignment,
   configurationError,
@@ -151,6 +151,13 @@ function refuseLacking(assignment: Assignment): void {
     throw configurationError(place, displayLine(assignment), `${problem}. Remove this setting`);
 }
 
+/** Throws StartupError for a variable or flag whose bytes were no UTF-8. The reader of a file has checked its lines. */
+function refuseOtherEncodings(assignments: readonly Assignment[]): void {
+  const other = assignments.find(({ isInFile, args }) => !isInFile && !args.every(isText));
+  const problem = "This value is not text in UTF-8: convert it, or give random bytes as base64";
+  if (other !== undefined) throw configurationError(other.place, displayLine(other), problem);
+}
+
 /** Throws StartupError for a secret in place of its file, which later messages would repeat as a path. */
 function refuseSecretsAsFiles(config: Config): void {
   for (const name of DIRECTIVE_NAMES) {
@@ -229,9 +236,11 @@ export class Config {
     const fromFile = flags.file === undefined ? [] : readFileSource(flags.file, sources.locate);
     const own = [...fromFile, ...environment.assignments, ...flags.assignments];
     const image = readImageVariables(sources.environment, imageModeOf(own), own);
+    const assignments = [...image.assignments, ...own];
+    refuseOtherEncodings(assignments);
     const config = new Config({
       file: flags.file === STDIN ? undefined : flags.file,
-      assignments: [...image.assignments, ...own],
+      assignments,
       warnings: [...environment.warnings, ...image.warnings],
       machine: sources.machine ?? thisMachine(),
       imageVolumes: image.volumes,
@@ -517,7 +526,11 @@ export class Config {
       (userLines?.length ?? 0) > 0 ||
       [...changes].some(([name, { isDefault }]) => lookUp(name)!.isSecret && !isDefault);
     try {
-      replaceFile(this.file, rewriteText(readTextFile(this.file), changes, userLines), getsSecret);
+      replaceFile(
+        this.file,
+        rewriteContent(readFileSync(this.file), changes, userLines),
+        getsSecret,
+      );
     } catch (cause) {
       return `ERR Rewriting config file: ${(cause as Error).message}`;
     }

@@ -164,6 +164,24 @@ describe("Config.load", () => {
     );
   });
 
+  test("refuses a variable or flag that is no text, which the runtime reads as U+FFFD", () => {
+    const secret = "h\ufffdsh";
+    const image = { DKV_IMAGE_VARIABLES: "apply", REDIS_PASSWORD: secret };
+    for (const [message, place] of [
+      [startupMessage([], { DKV_REQUIREPASS: secret }), "DKV_REQUIREPASS"],
+      [startupMessage([], image), "REDIS_PASSWORD"],
+      [startupMessage(["--requirepass", secret]), "command line"],
+      [startupMessage(['--requirepass "h\\xfcsh"']), "command line"],
+    ] as const) {
+      expect(message).toContain(place);
+      expect(message).toContain("This value is not text in UTF-8");
+      expect(message).not.toMatch(/h.sh/);
+    }
+    expect(load([], { DKV_REQUIREPASS: "hüsh" }).get("requirepass")).toBe("hüsh");
+    // CONFIG REWRITE writes a U+FFFD of CONFIG SET like this.
+    expect(load([writeFile('requirepass "h\\xef\\xbf\\xbdsh"')]).get("requirepass")).toBe(secret);
+  });
+
   test("limits the depth of includes", () => {
     for (let depth = 0; depth < 20; depth++) {
       writeFile(`include deep-${depth + 1}.conf\n`, `deep-${depth}.conf`);

@@ -111,6 +111,20 @@ describe("Config.rewrite", () => {
     );
   });
 
+  test.each([
+    ["Latin-1", Buffer.from("# für\ntimeout 5\n", "latin1"), "latin1"],
+    ["UTF-8", Buffer.from("# für\n\u00a0timeout 5\n"), "utf8"],
+    ["UTF-8 with a byte order mark", Buffer.from("\ufeff# für\ntimeout 5\n"), "utf8"],
+    ["UTF-16", Buffer.from("\ufeff# für\ntimeout 5\n", "utf16le"), "utf8"],
+  ] as const)("keeps a comment in %s", (_, content, encoding) => {
+    const file = writeFile("");
+    fs.writeFileSync(file, content);
+    const config = load([file]);
+    config.set([["timeout", "6"]]);
+    expect(config.rewrite()).toBeUndefined();
+    expect(fs.readFileSync(file, encoding)).toBe("# für\ntimeout 6\n");
+  });
+
   test("keeps mode and symbolic link, and leaves no temporary file", () => {
     const target = writeFile("timeout 5\n", "target.conf");
     fs.chmodSync(target, 0o640);

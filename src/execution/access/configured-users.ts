@@ -151,7 +151,8 @@ export function loadUsers(config: Config, warn: Warn): UserLines {
   for (const { place, words, isText: hasText } of wordsOf(file)) {
     const [keyword, name, ...rest] = words;
     try {
-      if (!hasText) throw new BadRule("", NOT_TEXT);
+      if (!hasText)
+        throw new BadRule("", `${NOT_TEXT}. In a pattern for binary keys, write ? for such a byte`);
       if (keyword !== "user" || name === undefined)
         throw new BadRule("", "The line should start with the user keyword and the username");
       if (lines.has(name)) throw new BadRule("", `Duplicate user '${name}' found`);

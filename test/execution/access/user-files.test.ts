@@ -225,6 +225,7 @@ describe("aclfile", () => {
   test("with a rule that is no text ends the start, which a comment does not", () => {
     const file = write(Buffer.from("# für\nuser a on >hüsh\n", "latin1"));
     expect(() => start("--aclfile", file)).toThrow(`errors: ${file}:2: This line is not text`);
+    expect(() => start("--aclfile", file)).toThrow("write ? for such a byte");
     expect(() => start("--aclfile", file)).not.toThrow(/>h|:1:/);
   });
 
