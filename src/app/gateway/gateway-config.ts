@@ -1,7 +1,8 @@
 /** The directives of a gateway. It reads those of a node, so a node's file serves, and has other defaults for a few. */
-import { tmpdir } from "node:os";
+import { scratchPlace } from "../../base/disk/scratch-files.ts";
 import type { Config } from "../../config/config.ts";
 import type { DirectiveName, DirectiveValues } from "../../config/directives.ts";
+import type { Environment } from "../../config/variables.ts";
 
 /** An eighth of it is the longest value, and that is as long as a forwarded command may be. */
 const BUDGET_BYTES = 512 * 2 ** 20;
@@ -25,7 +26,7 @@ It takes the directives of a node, also from DKV_<NAME>: see ${command} --help. 
   --bind                             (default: 127.0.0.1 -::1)
   --http-port                        /readyz, /livez and /metrics (default: none)
   --maxmemory                        a bound, not its need; a value may have an eighth (default: 512mb)
-  --dir                              for nameless files with the bytes of slow clients (default: TMPDIR)
+  --dir                              for temporary files that buffer slow clients (default: TMPDIR, or /var/tmp)
   --cluster-machine                  its name in \`${command} cluster status\` (default: the host's name)
 
 It takes the users, the password and the disabled or renamed commands from the nodes.
@@ -36,12 +37,12 @@ Example:
 `;
 }
 
-export function configureGateway(config: Config): void {
+export function configureGateway(config: Config, environment?: Environment): void {
   const byDefault = <Name extends DirectiveName>(name: Name, value: DirectiveValues[Name]) => {
     if (!config.isGiven(name)) config.adopt(name, value);
   };
   byDefault("bind", ["127.0.0.1", "-::1"]);
-  byDefault("dir", tmpdir());
+  byDefault("dir", scratchPlace(environment));
   byDefault("http-console", "no");
   if (config.get("maxmemory") === 0)
     config.adopt("maxmemory", Math.min(BUDGET_BYTES, config.memoryBytes));

@@ -92,7 +92,7 @@ export class DkvSettings {
       }),
     );
     this.config = Config.of([...this.#lines, ...located]);
-    if (machine.isGateway) configureGateway(this.config);
+    if (machine.isGateway) configureGateway(this.config, variables);
   }
 
   /** The service's working directory is not that of this process. */

@@ -8,7 +8,7 @@ export type ServerKind = "server" | "gateway";
 /** Throws StartupError. */
 export function loadServerConfig(sources: ConfigSources, kind: ServerKind): Config {
   const config = Config.load(sources);
-  if (kind === "gateway") configureGateway(config);
+  if (kind === "gateway") configureGateway(config, sources.environment);
   else refuseMissingPrerequisites(config);
   return config;
 }

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { DiskError } from "../errors.ts";
 
 /** Returns the default place for temporary files that may be large. /tmp may be memory, as on Debian 13. */
-export function scratchPlace(environment = process.env): string {
+export function scratchPlace(environment: Readonly<NodeJS.Dict<string>> = process.env): string {
   return environment["TMPDIR"] || "/var/tmp";
 }
 
