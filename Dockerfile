@@ -1,5 +1,5 @@
 # A dkv node: the pinned Bun, the packages that running needs, src/. Everything else it needs is in /data, which belongs to
-# uid 999; the root may be read-only. PID 1 is Bun itself, so SIGTERM reaches it and a writer hands over before it ends.
+# uid 999; the root may be read-only. PID 1 is Bun itself, so SIGTERM reaches it and a primary hands over before it ends.
 
 FROM node:26.15.1-trixie-slim AS packages
 WORKDIR /opt/dkv

@@ -41,14 +41,14 @@ export interface DkvNode extends DkvAddress {
   start(): Promise<void>;
 }
 
-/** The address of a set is that of its gateway, or leads each new connection to the writer. */
+/** The address of a set is that of its gateway, or leads each new connection to the primary. */
 export interface Dkv extends DkvAddress, AsyncDisposable {
   readonly nodes: readonly DkvNode[];
-  /** Resolves with the writer, after a failover that is under way. Rejects if too few nodes run. */
+  /** Resolves with the primary, after a failover that is under way. Rejects if too few nodes run. */
   writer(): Promise<DkvNode>;
   /**
-   * Sends SIGKILL to the writer, and resolves with that node when dkv takes writes again. In a set another node is the
-   * writer then, and the killed one stays down until its start(). A server by itself is started again.
+   * Sends SIGKILL to the primary, and resolves with that node when dkv takes writes again. In a set another node is the
+   * primary then, and the killed one stays down until its start(). A server by itself is started again.
    */
   killWriter(): Promise<DkvNode>;
   /** Ends all processes and removes their data. It may be called again. */

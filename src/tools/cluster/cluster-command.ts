@@ -162,7 +162,7 @@ function addViews(cluster: Command, environment: ToolEnvironment, keep: Keep): v
 
 function addWatch(cluster: Command, environment: ToolEnvironment): void {
   const watch = addConnectionOptions(cluster.command("watch"))
-    .description("The state of the cluster and its throughput, drawn anew until Ctrl-C.")
+    .description("The state of the cluster and its throughput, refreshed until Ctrl-C.")
     .option(
       "-i, --interval <seconds>",
       "between pictures",
@@ -221,7 +221,7 @@ function addActions(cluster: Command, environment: ToolEnvironment, keep: Keep):
     keep(EXIT_OK);
   });
   const forgetting = addConnectionOptions(cluster.command("forget"))
-    .description("Removes a node that is gone for good from the cluster's documents.")
+    .description("Removes a node that is gone for good from the cluster metadata.")
     .argument(
       "<node>",
       "its address, or the beginning of its id, as `cluster nodes` shows it; the whole id of a spare",

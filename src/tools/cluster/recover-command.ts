@@ -37,9 +37,7 @@ export function addRecoverCommand(
 ): void {
   const { command: dkv } = environment;
   const command = addConnectionOptions(cluster.command("recover"))
-    .description(
-      "Makes the cluster's documents again from its nodes, after ZooKeeper has lost them.",
-    )
+    .description("Rebuilds the cluster metadata from the nodes, after ZooKeeper has lost it.")
     .option(
       "--zookeeper <address>",
       "the empty ensemble and path (default: that of the named node)",
