@@ -97,6 +97,19 @@ describe.skipIf(MISSING !== "")("a cluster of dkv 0.11.0", () => {
     await untilReads(old, "new");
   });
 
+  test("gives no link to a gateway with the old version", async () => {
+    const gateway = cluster.prepareGateway();
+    launch(gateway, EARLIER);
+    const refusal = `:${gateway.port} runs dkv 0.11.0, and this version works only with 0.14.0 or later. Upgrade the gateway`;
+    await until(
+      "a node names it",
+      async () => cluster.nodes.some(({ output }) => output.includes(refusal)),
+      () => gateway.lastWords,
+    );
+    expect(await gateway.readiness()).not.toStartWith("ok");
+    await gateway.kill();
+  });
+
   test("counts each forwarded write once in a failover, without finalize", async () => {
     const first = await primary();
     await until("the set is whole", async () => (await first.ask("WAIT", "2", "100")) === 2);

@@ -109,8 +109,8 @@ export class ClusterServer implements RunningNode {
 
   private constructor(parts: NodeParts) {
     this.#parts = parts;
-    this.#gateways = new LinkedGateways(parts.config, parts.clock);
     this.#log = parts.logger.child("cluster");
+    this.#gateways = new LinkedGateways(parts.config, parts.clock, this.#log);
   }
 
   /**

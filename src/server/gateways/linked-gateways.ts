@@ -1,10 +1,13 @@
 /** The gateways that are linked to this node. It tells them its settings, its rules and its set, and passes questions on to them. */
 import type { Clock } from "../../base/clock.ts";
+import type { Logger } from "../../base/logger.ts";
+import { isTooOld, tooOldText } from "../../base/oldest-peer.ts";
 import type { FoundDocument } from "../../cluster/coordination/document-folder.ts";
 import {
   type ReplicaSetDocument,
   replicaSetDocument,
 } from "../../cluster/coordination/documents.ts";
+import { LimitedLog } from "../../cluster/transport/limited-log.ts";
 import type { Link } from "../../cluster/transport/transport.ts";
 import type { Config } from "../../config/config.ts";
 import type { DirectiveName } from "../../config/directives.ts";
@@ -33,6 +36,7 @@ function tell(link: Link, message: GatewayMessage): void {
 export class LinkedGateways implements GatewayHandlers, Gateways {
   readonly rules = new NodeRules(false);
   readonly #config: Config;
+  readonly #log: LimitedLog;
   readonly #hidden: HiddenCommands;
   /** The links that have been told #hidden. */
   readonly #told = new WeakSet<Link>();
@@ -40,7 +44,8 @@ export class LinkedGateways implements GatewayHandlers, Gateways {
   readonly #gateways = new Map<Link, GatewayDescription>();
   #set: FoundDocument<ReplicaSetDocument> | undefined = undefined;
 
-  constructor(config: Config, clock: Clock) {
+  constructor(config: Config, clock: Clock, logger: Logger) {
+    this.#log = new LimitedLog(logger, clock);
     this.#config = config;
     this.#questions = new OpenQuestions(clock);
     this.#hidden = new CommandNames(config.renamedCommands).hidden;
@@ -83,6 +88,12 @@ export class LinkedGateways implements GatewayHandlers, Gateways {
   }
 
   onMessage(link: Link, message: GatewayMessage, body: Buffer): void {
+    if (message.type === "hello" && isTooOld(message.version)) {
+      const problem = `the gateway at ${message.address} runs ${tooOldText(message.version)}`;
+      this.#log.warn(message.address, {}, `${problem}. Upgrade the gateway: it gets no link`);
+      link.close(problem);
+      return;
+    }
     if (message.type === "answers") this.#questions.onAnswers(message, body);
     if (message.type === "question")
       void this.ask([body], link).then((answers) => sendAnswers(link, message.number, answers));
