@@ -32,6 +32,8 @@ async function open(
     for (;;) {
       store.beginBatch();
       store.beginUnit(work);
+      // As for each command: upkeep leaves other key spaces selected.
+      store.database = 0;
       try {
         action();
         store.endUnit();
