@@ -5,6 +5,7 @@
 import { expect, test } from "bun:test";
 import { SystemClock } from "../../src/base/clock.ts";
 import type { StreamSocket } from "../../src/base/net/stream-socket.ts";
+import { DEFAULT_USER, User } from "../../src/execution/access/user.ts";
 import { NO_LEASE } from "../../src/execution/access/users.ts";
 import { SentinelFollowers } from "../../src/execution/shown-role.ts";
 import type { SentinelService } from "../../src/server/sentinel/sentinel-client.ts";
@@ -59,7 +60,13 @@ const SET: MonitoredSet = {
 const SERVICE: Omit<SentinelService, "passwords"> = {
   nodeId: NODE.nodeId,
   port: 26_379,
-  users: { authenticate: () => undefined, named: () => undefined, lease: NO_LEASE },
+  users: {
+    authenticate: () => undefined,
+    named: () => undefined,
+    lease: NO_LEASE,
+    newcomer: new User(DEFAULT_USER, "on nopass +@all"),
+    isReplaced: () => false,
+  },
   redisVersion: "7.0.15",
   uptimeMs: 0,
   clientCount: 1,

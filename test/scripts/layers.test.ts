@@ -44,7 +44,7 @@ test("readImports finds imports of values and of types, and dynamic ones", () =>
   const imports = readImports(join(import.meta.dirname, "../../src"));
   expect(imports.get("wal/log.ts")).toContain("wal/segment.ts");
   expect(imports.get("tools/environment.ts")).toContain("base/clock.ts");
-  expect(imports.get("main.ts")).toContain("app/backup/backup-command.ts");
+  expect(imports.get("app/launch/launchers.ts")).toContain("app/backup/backup-command.ts");
 });
 
 test("readImports finds an import without names", () => {

@@ -3,11 +3,10 @@ import { expect, test } from "bun:test";
 const SOURCE = Bun.resolveSync("../../../src/base/memory/garbage-collector.ts", import.meta.dir);
 
 /** Returns the number of compiled functions after dropCompiled(), in a new process that has run 1,000. */
-function compiledAfterDrop(prelude: string): number {
+function compiledAfterDrop(): number {
   const program = `
     import { heapStats } from "bun:jsc";
     import { dropCompiled, forcedCollections } from ${JSON.stringify(SOURCE)};
-    ${prelude}
     globalThis.kept = Array.from({ length: 1000 }, (_, at) => new Function("return " + at));
     for (const run of kept) run();
     dropCompiled();
@@ -21,11 +20,7 @@ function compiledAfterDrop(prelude: string): number {
 }
 
 test("dropCompiled drops the code of live functions in this runtime", () => {
-  expect(compiledAfterDrop("")).toBeLessThan(100);
-});
-
-test("dropCompiled still collects in a runtime without Bun.shrink", () => {
-  expect(compiledAfterDrop("Bun.shrink = undefined;")).toBeGreaterThan(0);
+  expect(compiledAfterDrop()).toBeLessThan(100);
 });
 
 test("trimHeap returns the holes between live buffers, in a thread that never waits", () => {

@@ -17,7 +17,8 @@ const TIME_MS = 1_200_000;
 const REQUESTS_MIN = 50_000;
 const LOG_CHARACTERS = 3000;
 const NOT_IN_SCRIPTS = COMMANDS.filter(
-  (spec) => spec.hasKeys && spec.has(FLAG_NOSCRIPT) && !spec.has(FLAG_PUBSUB),
+  (spec) =>
+    spec.hasKeys && spec.has(FLAG_NOSCRIPT) && !spec.has(FLAG_PUBSUB) && !spec.isScriptedSince72,
 ).map(({ name }) => name);
 const NEEDS_LFU = "object|freq";
 
