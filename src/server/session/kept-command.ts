@@ -7,16 +7,10 @@
 
 import type { Transaction } from "../../execution/clients/transaction.ts";
 import { FLAG_BLOCKING } from "../../execution/table/command-table.ts";
-import type { Request } from "../../resp/request.ts";
-import type { SessionCore } from "./session-state.ts";
+import type { KeptCommand, SessionCore } from "./session-state.ts";
 
-/** The account does not count a kept command. */
+/** A kept command counts as loose bytes, and cannot be spilled. So it is short, and none is kept while those flood the account. */
 const KEPT_BYTES_MAX = 64 * 1024;
-
-export interface KeptCommand {
-  readonly request: Request;
-  readonly transaction: Transaction | undefined;
-}
 
 /** Returns the open transaction, unless it depends on a watch. EXEC ends the watch, so a second run would not notice a change. */
 export function unwatchedTransaction(session: SessionCore): Transaction | undefined {
@@ -34,7 +28,8 @@ export function keepCommand(
   if (transaction === undefined && !session.lastCommand!.has(FLAG_BLOCKING)) return undefined;
   if (routing?.isPeer === true || session.isFeed || request.large.length > 0) return undefined;
   const bytes = transaction?.bytes ?? request.ends[request.count - 1]! - request.starts[0]!;
-  return bytes > KEPT_BYTES_MAX ? undefined : { request: request.clone(), transaction };
+  if (bytes > KEPT_BYTES_MAX || session.host.account.isFlooded) return undefined;
+  return { request: request.clone(), transaction, bytes };
 }
 
 /** Returns true if the session is as the command has found it, and the command is still whole. */

@@ -73,7 +73,7 @@ export class SessionMemory {
   /** Tells the account what the session has in its buffers beyond its reservation. Hot: twice a batch. */
   count(): void {
     const session = this.#session;
-    const { parser, reply, request, transaction } = session;
+    const { parser, reply, request, transaction, kept } = session;
     let bytes = parser.unreadBytes + Math.min(this.dueBytes, LOOSE_BYTES_MAX);
     bytes += session.outbox.isBlocked ? reply.residentBytes : reply.length;
     if (!parser.isBorrowing) bytes += parser.awaitedLarge?.received ?? 0;
@@ -82,6 +82,7 @@ export class SessionMemory {
     if (reply.pieces.length > 0 && !session.isSubscribed)
       bytes += reply.pieceBytes + (session.routing?.forwardedBytes ?? 0);
     if (transaction !== undefined) bytes += transaction.bytes;
+    if (kept !== undefined) bytes += kept.bytes;
     const { residentBytes } = session.spool;
     // While it spills, the spool has the bytes of the reservation.
     bytes = Math.max(this.isSpilling ? 0 : residentBytes, bytes + residentBytes - this.takenBytes);

@@ -27,6 +27,7 @@ import type { MemoryAccount } from "../../base/memory/memory-account.ts";
 import type { StreamSocket } from "../../base/net/stream-socket.ts";
 import type { Scheduler } from "../../base/scheduler.ts";
 import { Client } from "../../execution/client.ts";
+import type { Transaction } from "../../execution/clients/transaction.ts";
 import type { CommandContext, RunningClient, ServerContext } from "../../execution/handler.ts";
 import type { ReplyWriter } from "../../resp/reply-writer.ts";
 import { Request } from "../../resp/request.ts";
@@ -41,6 +42,13 @@ export const NO_REQUEST = new Request();
 
 export type SessionWait =
   "input" | "upload" | "memory" | "output" | "admission" | "command" | "turn";
+
+/** A command that can run again if a failover loses it (kept-command.ts). */
+export interface KeptCommand {
+  readonly request: Request;
+  readonly transaction: Transaction | undefined;
+  readonly bytes: number;
+}
 
 /** The state that sessions share, and the functions that they call (batch-host.ts). */
 export interface SessionHost extends Passed {
@@ -98,6 +106,8 @@ export abstract class SessionCore extends Client implements RunningClient {
   readonly reply: ReplyWriter;
   readonly context: CommandContext & { store: Store; request: Request };
   routing: ClientRouting | undefined = undefined;
+  /** Undefined unless the last command is of a kind that is kept, and its reply waits. */
+  kept: KeptCommand | undefined = undefined;
 
   constructor(id: number, socket: StreamSocket, host: SessionHost) {
     super(id);

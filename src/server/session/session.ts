@@ -25,12 +25,12 @@ import type { Piece, ReplyWriter } from "../../resp/reply-writer.ts";
 import type { Request } from "../../resp/request.ts";
 import { endsInDoubt } from "../../routing/write-in-doubt.ts";
 import type { Store } from "../../store/store.ts";
-import { canRunAgain, type KeptCommand } from "./kept-command.ts";
+import { canRunAgain } from "./kept-command.ts";
 import { SessionCloser } from "./session-closer.ts";
 import { SessionMemory } from "./session-memory.ts";
 import { SessionReader } from "./session-reader.ts";
 import { SessionRunner } from "./session-runner.ts";
-import { NO_REQUEST, SessionCore, type SessionHost } from "./session-state.ts";
+import { type KeptCommand, NO_REQUEST, SessionCore, type SessionHost } from "./session-state.ts";
 
 export class Session extends SessionCore {
   readonly reader: SessionReader;
@@ -48,8 +48,6 @@ export class Session extends SessionCore {
   #silentTag = 0;
   /** Set while the outcome of the client's writes is looked for (own-doubts.ts). No command runs until it resolves. */
   doubt: PromiseWithResolvers<void> | undefined = undefined;
-  /** Undefined unless the last command is of a kind that is kept, and its reply waits. */
-  kept: KeptCommand | undefined = undefined;
   /** Memory of the client when ClientEviction last counted it. */
   takenBytes = 0;
   /** Called whenever the session has stopped running; undefined unless input of another node waits for that. */
@@ -122,6 +120,7 @@ export class Session extends SessionCore {
   /** Hot. */
   settle(maySpill = true): void {
     if (this.state === "running") return;
+    if (!this.outbox.isGated) this.kept = undefined;
     this.memory.release();
     this.memory.count();
     if (this.isClosed) return;
@@ -195,7 +194,6 @@ export class Session extends SessionCore {
   release(): void {
     if (this.state !== "running") this.send();
     if (this.outbox.isGated) this.host.gate(this);
-    else this.kept = undefined;
     this.settle();
   }
 
