@@ -87,8 +87,11 @@ describe.skipIf(MISSING !== "")("a cluster of dkv 0.11.0", () => {
 
   test("gives no link to the node that returns with its old version, until that is upgraded", async () => {
     const [node, , old] = cluster.nodes as [ClusterProcess, ClusterProcess, ClusterProcess];
+    const gateway = await cluster.addGateway();
     launch(old, EARLIER);
-    await until("a node names it", async () => node.output.includes(`:${old.port} ${REFUSAL}`));
+    for (const each of [node, gateway])
+      await each.untilLogged(new RegExp(`gets no link: .*:${old.port} ${REFUSAL}`));
+    await gateway.stop();
     await until("it is refused", async () => old.output.includes("protocol version"));
     expect(await old.ask("SET", "key", "refused")).not.toBe("OK");
     await untilReads(node, "new");

@@ -116,6 +116,17 @@ describe("nodes", () => {
     world.until("placed", () => spare.setId !== undefined);
   });
 
+  test("form no first set with a node that is too old", () => {
+    const world = new FormingWorld(SEED);
+    world.add(shape, "", "0.13.0").formation.stop();
+    for (let at = 0; at < 2; at++) world.add(shape);
+    world.pass(10_000);
+    expect(world.sets).toEqual([]);
+    world.add(shape);
+    world.until("placed", () => world.placed === 3);
+    expect(setOf(world.sets, nodeIdOf(1))).toBeUndefined();
+  });
+
   test("form no further set with a node that is too old", () => {
     const world = new FormingWorld(SEED);
     for (let at = 0; at < 3; at++) world.add(shape);
