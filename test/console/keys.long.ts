@@ -314,10 +314,7 @@ describe.skipIf(!HAS_CHROMIUM)("the key browser", () => {
       await enter("Filter", "player-29?");
       await pressIn("player-295", "Delete");
       await saveForm(page);
-      expect(await ask("ZMSCORE", "scores", "player-200", "player-295")).toEqual([
-        "20.050000000000001",
-        null,
-      ]);
+      expect(await ask("ZMSCORE", "scores", "player-200", "player-295")).toEqual(["20.05", null]);
     });
 
     test("a stream shows entries, groups, consumers and pending entries", async () => {
