@@ -16,7 +16,7 @@
  * - if this connection has read the map or sent its commands by the map. A connection that sends commands against the map
  *   gets none, whatever other clients with its address and library do.
  *
- * Named and nameless clients get no MOVED within MULTI, since they would hand EXECABORT to the application. But
+ * Named and nameless clients get no MOVED within MULTI, since they would hand EXECABORT to the application, or after a forwarded WATCH. But
  * if WATCH was answered with MOVED, the transaction is, too: the watch is at another node. On a node that is about to end,
  * forwarded clients get MOVED once per slot, so that they leave before their connections close.
  *
@@ -120,6 +120,8 @@ export class Redirects {
     if (this.#wasTold(client, slot)) return false;
     // MOVED would make EXEC fail.
     if (client.transaction !== undefined) return false;
+    // A client that follows it would leave its forwarded watch behind, and its transaction would run unguarded.
+    if (client.routing?.watch !== undefined) return false;
     if (!isNamed(client)) return this.isLeaving || !this.#isNamelessLibrary(client, set);
     return this.isLeaving || this.#shouldLearnWriter(client, set.writer.id);
   }

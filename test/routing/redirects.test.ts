@@ -43,6 +43,20 @@ test(
 );
 
 test(
+  "a connection whose WATCH was forwarded gets no MOVED, which would make it leave its watch",
+  async () => {
+    const [other, watching] = [await fixture.connect(), await fixture.connect()];
+    expect(await ask(other, `GET ${there}`)).toEqual([fixture.movedTo(there)]);
+    expect(await ask(watching, `WATCH ${there}`)).toEqual([OK]);
+    cluster.clock.shiftMs += 5001;
+    expect(await ask(watching, `SET ${there} 1`)).toEqual([OK]);
+    expect((await ask(watching, "MULTI", `SET ${there} 2`, "EXEC")).at(-1)).toBe("*-1\r\n");
+    expect(await ask(watching, `GET ${there}`)).toEqual([fixture.movedTo(there)]);
+  },
+  TIMEOUT_MS,
+);
+
+test(
   "a library that asks for its id, and says no name, is forwarded",
   async () => {
     const connection = await fixture.connect();
