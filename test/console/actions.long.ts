@@ -206,9 +206,11 @@ describe.skipIf(!HAS_CHROMIUM)("the page of actions", () => {
     };
     for (const [command, name] of Object.entries(buttons)) {
       await press(page, name);
+      // The console checks the right to a handover itself. The other plans are commands.
+      const user = command === "failover" ? "this user" : "User reader";
       await shows(
         page,
-        `NOPERM this user has no permissions to run the 'cluster|${command}' command`,
+        `NOPERM ${user} has no permissions to run the 'cluster|${command}' command`,
       );
       await press(page, "Close");
     }
