@@ -2,7 +2,12 @@
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import { writeFileSync } from "node:fs";
 import { peerTlsFlags, removeCertificates } from "../../support/certificates.ts";
-import { DkvCluster, type GatewayProcess, until } from "../../support/dkv-cluster.ts";
+import {
+  CLUSTER_SECRET,
+  DkvCluster,
+  type GatewayProcess,
+  until,
+} from "../../support/dkv-cluster.ts";
 import { freePort } from "../../support/ports.ts";
 import { askValue, nextValue, RawConnection } from "../../support/raw-connection.ts";
 
@@ -76,9 +81,9 @@ test("a client with TLS gets the messages of nodes and of its own gateway", asyn
   subscriber.close();
 });
 
-test("a gateway takes a new secret at SIGHUP, and does not start without the nodes' password", async () => {
+test("a gateway takes a new secret at SIGHUP, and asks for the nodes' password", async () => {
   const file = `${gateway.directory}.secret`;
-  writeFileSync(file, "of the tests' nodes");
+  writeFileSync(file, CLUSTER_SECRET);
   const renewed = await cluster.addGateway([
     ...tlsFlags,
     "--cluster-secret",
@@ -86,25 +91,27 @@ test("a gateway takes a new secret at SIGHUP, and does not start without the nod
     "--cluster-secret-file",
     file,
   ]);
-  writeFileSync(file, "another secret of the nodes");
-  process.kill(
-    Number(/process_id:(\d+)/.exec(`${await renewed.ask("INFO", "server")}`)![1]),
-    "SIGHUP",
-  );
-  for (const each of cluster.nodes) await each.kill();
-  for (const each of cluster.nodes)
-    each.launch(["--cluster-secret", "another secret of the nodes"]);
+  const next = "another secret of the nodes";
+  const restartAll = async (...flags: string[]) => {
+    for (const each of cluster.nodes) await each.kill();
+    for (const each of cluster.nodes) each.launch(flags);
+  };
+  await restartAll("--cluster-secret", next, "--cluster-secret-also", CLUSTER_SECRET);
+  await cluster.untilServing();
+  writeFileSync(file, next);
+  renewed.signal("SIGHUP");
+  await restartAll("--cluster-secret", next);
   await until("it has links", async () => (await renewed.ask("DBSIZE")) === 2 * KEYS.length);
   await renewed.stop();
+  await restartAll("--cluster-secret-also", next);
+  await cluster.untilServing();
 
   const open = cluster.prepareGateway(tlsFlags);
-  for (const each of cluster.nodes) await each.kill();
-  for (const each of cluster.nodes) each.launch(["--requirepass", "word"]);
+  await restartAll("--requirepass", "word");
   open.launch();
   await open.untilReady();
   expect(await open.ask("DBSIZE")).toStartWith("-NOAUTH");
   await open.stop();
-  for (const each of cluster.nodes) await each.kill();
-  for (const each of cluster.nodes) each.launch();
+  await restartAll();
   await until("the cluster is back", async () => (await gateway.ask("DBSIZE")) === 2 * KEYS.length);
 });
