@@ -99,8 +99,9 @@ test(`a set moves under writes, is restored, exported and imported, seed ${SEED}
     });
     await model.check(target.port);
   }
+  // The scan finds the key twice, since the set that it has just left lists it, too.
   expect(await ask(target.port, "INFO commandstats")).toContain(
-    `vadd:calls=${2 * model.elements.size},`,
+    `vadd:calls=${3 * model.elements.size},`,
   );
   await expectEqual(port, target.port);
   const [name] = model.elements.keys();
