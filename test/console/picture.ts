@@ -1,5 +1,5 @@
 /**
- * `npm run picture`: makes docs/console.png, the README's picture. It shows a real playground after the demo has killed a writer
+ * `npm run picture`: makes docs/console.png, the README's picture. It shows a real playground after the demo has killed a primary
  * and started it again. Needs Chromium, and the packages that `npm test` installs.
  */
 import { writeFileSync } from "node:fs";
@@ -13,7 +13,7 @@ const BYTES_MAX = 200_000;
 /** The picture ends this far below the last node. */
 const MARGIN = 14;
 
-async function photograph(page: Page): Promise<Buffer> {
+async function photograph(page: Page): Promise<Uint8Array> {
   const press = (name: string | RegExp) => page.getByRole("button", { name }).click();
   await press("Start the load");
   // The charts get some history.
@@ -29,7 +29,8 @@ async function photograph(page: Page): Promise<Buffer> {
   await page.mouse.move(0, 0);
   const nodes = (await page.locator(".card", { hasText: "Sets and nodes" }).boundingBox())!;
   const clip = { x: 0, y: 0, width: WIDE.width, height: nodes.y + nodes.height + MARGIN };
-  return await page.screenshot({ clip, fullPage: true });
+  const screenshot = await page.screenshot({ clip, fullPage: true });
+  return await new Bun.Image(screenshot).png({ palette: true }).bytes();
 }
 
 if (!HAS_CHROMIUM) throw new Error("chromium is not on the PATH: install it");
